@@ -11,10 +11,10 @@ use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::ArgValueCompleter;
 use tidegate_client::Secret;
 
+use crate::invocation::access::Access;
+use crate::invocation::contexts_file;
+use crate::invocation::{GivenAccess, Invocation, Named, ServerChoice};
 use crate::security::{acl, login, producer, quota, token, user};
-use crate::session::access::Access;
-use crate::session::contexts_file;
-use crate::session::{GivenAccess, Named, ServerChoice, Session};
 use crate::syntax::time::parse_positive_duration;
 use crate::terminal::output::{Format, Output};
 use crate::{backup, bench, cluster, completion, consume, context, find, group, manual, node, produce, tail, topic};
@@ -241,7 +241,7 @@ pub fn program<L: Subcommand>() -> clap::Command {
 }
 
 /// Parses the arguments, of which the first is the program's name.
-pub(crate) fn parse<L: Subcommand>(arguments: &[OsString]) -> Result<(Session, Command<L>), clap::Error> {
+pub(crate) fn parse<L: Subcommand>(arguments: &[OsString]) -> Result<(Invocation, Command<L>), clap::Error> {
     let mut program = without_empty_variables(program::<L>());
     if !wants_colour(arguments.iter().any(|a| a == "--no-color")) {
         program = program.color(clap::ColorChoice::Never);
@@ -254,7 +254,7 @@ pub(crate) fn parse<L: Subcommand>(arguments: &[OsString]) -> Result<(Session, C
         .map_err(|reason| program.error(clap::error::ErrorKind::ValueValidation, reason))?;
     let is_chosen = matches.value_source("output") != Some(ValueSource::DefaultValue);
     let output = Output::new(common.output, common.quiet, wants_colour(common.no_color)).chosen(is_chosen);
-    Ok((Session::new(output, target, given, common.timeout), command))
+    Ok((Invocation::new(output, target, given, common.timeout), command))
 }
 
 /// Ignores variables that are set but empty, as shells do for `X= command`.

@@ -5,9 +5,9 @@ use serde_json::{Value, json};
 use tidegate_client::Client;
 
 use crate::failure::Failure;
-use crate::session::Session;
-use crate::session::access::Access;
-use crate::session::contexts_file::{self, Contexts, Destination};
+use crate::invocation::Invocation;
+use crate::invocation::access::Access;
+use crate::invocation::contexts_file::{self, Contexts, Destination};
 use crate::terminal::output::{Output, styled_table};
 
 /// The subcommands of `context`.
@@ -62,12 +62,12 @@ fn name(text: &str) -> Result<String, String> {
     }
 }
 
-pub(crate) fn run(command: &ContextCommand, session: &Session) -> Result<(), Failure> {
-    let output = &session.output;
+pub(crate) fn run(command: &ContextCommand, invocation: &Invocation) -> Result<(), Failure> {
+    let output = &invocation.output;
     match command {
         ContextCommand::List => list(output),
         ContextCommand::Current => {
-            let server = session.server()?;
+            let server = invocation.server()?;
             output.result(&json!({"server": server.url, "source": server.origin}), |_| {
                 format!("{} ({})", server.url, server.origin)
             })
@@ -81,11 +81,11 @@ pub(crate) fn run(command: &ContextCommand, session: &Session) -> Result<(), Fai
         ContextCommand::Add { name, url, headers, use_it } => {
             let server = match url {
                 Some(url) => url.clone(),
-                None => session
+                None => invocation
                     .named_server()
                     .ok_or_else(|| Failure::Usage(format!("context '{name}' needs the URL of a server")))?,
             };
-            let access = Access::new(headers, None, None).map_err(Failure::Usage)?.and(session.flags());
+            let access = Access::new(headers, None, None).map_err(Failure::Usage)?.and(invocation.flags());
             access.apply(Client::builder(&server))?.build()?;
             let mut contexts = Contexts::read()?;
             contexts.insert(name, Destination { server, access });

@@ -12,13 +12,13 @@ use tidegate_types::time::{Clock, SystemClock};
 
 use crate::consume::finish;
 use crate::failure::Failure;
+use crate::invocation::Invocation;
 use crate::record::parse_some_records;
 use crate::record::position::PositionArgument;
 use crate::record::read::{Event, ReadOptions, Reader, known, spans};
 use crate::record::show::{Show, record_format};
 use crate::record::span::Range;
 use crate::record::template::Template;
-use crate::session::Session;
 use crate::syntax::time::took;
 use crate::syntax::topic_name;
 use crate::terminal::numbers::{count, records};
@@ -66,15 +66,15 @@ pub(crate) struct Arguments {
     format: Option<Template>,
 }
 
-pub(crate) fn run(arguments: &Arguments, session: &Session) -> Result<(), Failure> {
+pub(crate) fn run(arguments: &Arguments, invocation: &Invocation) -> Result<(), Failure> {
     let key = match (&arguments.key, &arguments.key_base64) {
         (_, Some(base64)) => BASE64.decode(base64).map_err(|_| Failure::Usage(no_base64(base64)))?,
         (text, None) => text.clone().unwrap_or_default().into_bytes(),
     };
-    let mut show = Show::new(record_format(&session.output, arguments.format.as_ref())?, &arguments.topic);
-    session.block_on_to_end(async {
+    let mut show = Show::new(record_format(&invocation.output, arguments.format.as_ref())?, &arguments.topic);
+    invocation.block_on_to_end(async {
         let result = tokio::select! {
-            result = find(arguments, key.into(), session, &mut show) => result,
+            result = find(arguments, key.into(), invocation, &mut show) => result,
             _ = tokio::signal::ctrl_c() => Err(Failure::Interrupted),
         };
         finish(result, &mut show)
@@ -87,19 +87,19 @@ fn no_base64(text: &str) -> String {
     )
 }
 
-async fn find(arguments: &Arguments, key: Bytes, session: &Session, show: &mut Show<'_>) -> Result<(), Failure> {
+async fn find(arguments: &Arguments, key: Bytes, invocation: &Invocation, show: &mut Show<'_>) -> Result<(), Failure> {
     let started = Instant::now();
-    let client = session.client()?;
-    let topic = session.watched(client.describe_topic(&arguments.topic)).await?;
+    let client = invocation.client()?;
+    let topic = invocation.watched(client.describe_topic(&arguments.topic)).await?;
     let partition_count = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX).max(1);
     let key_partition = partition_for_key(&key, partition_count).get();
     let selected = if arguments.all_partitions { Vec::new() } else { vec![key_partition] };
     let range = Range { from: arguments.from, until: arguments.until, follow: false };
     let now = SystemClock::new().wall().millis();
-    let known = known(&client, &topic, &selected, &session.output).await?;
+    let known = known(&client, &topic, &selected, &invocation.output).await?;
     let spans = spans(&client, &topic.name, &known, &range, now).await?;
 
-    let options = ReadOptions { key: Some(key), timeout: session.timeout(), ..ReadOptions::default() };
+    let options = ReadOptions { key: Some(key), timeout: invocation.timeout(), ..ReadOptions::default() };
     let mut reader = Reader::open(&client, &topic.name, &spans, options).await?;
     let mut scanned = 0_u64;
     let mut latest = BTreeMap::new();
@@ -145,6 +145,6 @@ async fn find(arguments: &Arguments, key: Bytes, session: &Session, show: &mut S
     } else {
         String::new()
     };
-    session.output.note(&format!("{} found: {summary}{other}", records(show.written())));
+    invocation.output.note(&format!("{} found: {summary}{other}", records(show.written())));
     Ok(())
 }

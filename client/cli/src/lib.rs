@@ -26,6 +26,7 @@ mod context;
 mod failure;
 mod find;
 mod group;
+mod invocation;
 mod manual;
 mod node;
 mod partition;
@@ -33,7 +34,6 @@ mod produce;
 mod ready;
 pub mod record;
 mod security;
-mod session;
 pub mod signals;
 pub mod syntax;
 mod tail;
@@ -50,7 +50,7 @@ use clap::error::{ContextKind, ContextValue};
 pub use arguments::program;
 pub use cluster::{problems_of, status_text};
 pub use failure::{Failure, is_foreign};
-pub use session::{Server, Session};
+pub use invocation::{Invocation, Server};
 
 use arguments::{Command, parse, requested_format};
 use terminal::output::{Format, Output};
@@ -59,7 +59,7 @@ use terminal::output::{Format, Output};
 /// binary adds.
 pub fn run<L: Subcommand>(
     arguments: impl IntoIterator<Item = OsString>,
-    local: fn(&L, &Session) -> Result<(), Failure>,
+    local: fn(&L, &Invocation) -> Result<(), Failure>,
 ) -> ExitCode {
     let arguments: Vec<OsString> = arguments.into_iter().collect();
     if completion::answer(&arguments, program::<L>) {
@@ -67,7 +67,7 @@ pub fn run<L: Subcommand>(
     }
     match parse::<L>(&arguments) {
         Ok((_, Command::Help(help))) => print_help::<L>(&arguments, help.commands),
-        Ok((session, command)) => finish(execute(&command, &session, local), &session.output),
+        Ok((invocation, command)) => finish(execute(&command, &invocation, local), &invocation.output),
         Err(error) => report_usage(&arguments, &without_tokens(with_tip(&arguments, error))),
     }
 }
@@ -84,35 +84,35 @@ fn print_help<L: Subcommand>(arguments: &[OsString], words: Vec<OsString>) -> Ex
 
 fn execute<L: Subcommand>(
     command: &Command<L>,
-    session: &Session,
-    local: fn(&L, &Session) -> Result<(), Failure>,
+    invocation: &Invocation,
+    local: fn(&L, &Invocation) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     match command {
-        Command::Local(command) => local(command, session),
-        Command::Backup(command) => backup::run(command, session),
-        Command::Topic(command) => topic::run(command, session),
-        Command::Produce(arguments) => produce::run(arguments, session),
-        Command::Consume(arguments) => consume::run(arguments, session),
-        Command::Tail(arguments) => tail::run(arguments, session),
-        Command::Find(arguments) => find::run(arguments, session),
-        Command::Group(command) => group::run(command, session),
-        Command::Cluster(command) => cluster::run(command, session),
-        Command::Partition(command) => partition::run(command, session),
-        Command::Node(command) => node::run(command, session),
-        Command::Context(command) => context::run(command, session),
-        Command::Login(arguments) => security::login::login(arguments, session),
-        Command::Logout => security::login::logout(session),
-        Command::Whoami => security::login::whoami(session),
-        Command::Token(command) => security::token::run(command, session),
-        Command::User(command) => security::user::run(command, session),
-        Command::Acl(command) => security::acl::run(command, session),
-        Command::Quota(command) => security::quota::run(command, session),
-        Command::Producer(command) => security::producer::run(command, session),
-        Command::Ready => ready::run(session),
-        Command::Completion(arguments) => completion::script(arguments, &session.output),
-        Command::Man(arguments) => manual::run(arguments, program::<L>(), &session.output),
-        Command::Bench(command) => bench::run(command, session),
-        Command::Version => version(&session.output),
+        Command::Local(command) => local(command, invocation),
+        Command::Backup(command) => backup::run(command, invocation),
+        Command::Topic(command) => topic::run(command, invocation),
+        Command::Produce(arguments) => produce::run(arguments, invocation),
+        Command::Consume(arguments) => consume::run(arguments, invocation),
+        Command::Tail(arguments) => tail::run(arguments, invocation),
+        Command::Find(arguments) => find::run(arguments, invocation),
+        Command::Group(command) => group::run(command, invocation),
+        Command::Cluster(command) => cluster::run(command, invocation),
+        Command::Partition(command) => partition::run(command, invocation),
+        Command::Node(command) => node::run(command, invocation),
+        Command::Context(command) => context::run(command, invocation),
+        Command::Login(arguments) => security::login::login(arguments, invocation),
+        Command::Logout => security::login::logout(invocation),
+        Command::Whoami => security::login::whoami(invocation),
+        Command::Token(command) => security::token::run(command, invocation),
+        Command::User(command) => security::user::run(command, invocation),
+        Command::Acl(command) => security::acl::run(command, invocation),
+        Command::Quota(command) => security::quota::run(command, invocation),
+        Command::Producer(command) => security::producer::run(command, invocation),
+        Command::Ready => ready::run(invocation),
+        Command::Completion(arguments) => completion::script(arguments, &invocation.output),
+        Command::Man(arguments) => manual::run(arguments, program::<L>(), &invocation.output),
+        Command::Bench(command) => bench::run(command, invocation),
+        Command::Version => version(&invocation.output),
         // `run` has handled it.
         Command::Help(_) => Ok(()),
     }

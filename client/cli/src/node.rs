@@ -5,7 +5,7 @@ use std::time::Duration;
 use tidegate_client::{Client, NodeDescription};
 
 use crate::failure::Failure;
-use crate::session::Session;
+use crate::invocation::Invocation;
 use crate::terminal::output::{CellColor, Field, Look, Output, styled_table};
 
 /// The time between two looks at a node that is being drained.
@@ -34,21 +34,21 @@ pub(crate) enum NodeCommand {
     },
 }
 
-pub(crate) fn run(command: &NodeCommand, session: &Session) -> Result<(), Failure> {
-    let output = &session.output;
-    session.block_on(async {
+pub(crate) fn run(command: &NodeCommand, invocation: &Invocation) -> Result<(), Failure> {
+    let output = &invocation.output;
+    invocation.block_on(async {
         match *command {
             NodeCommand::List => {
-                let nodes = session.watched(session.read_client()?.list_nodes()).await?;
+                let nodes = invocation.watched(invocation.read_client()?.list_nodes()).await?;
                 output.list(&nodes, |node| node.node_id.to_string(), |look| nodes_table(look, &nodes))
             }
             NodeCommand::Undrain { node } => {
-                show(&session.watched(session.client()?.drain_node(node.into(), false)).await?, output)
+                show(&invocation.watched(invocation.client()?.drain_node(node.into(), false)).await?, output)
             }
             NodeCommand::Drain { node, wait } => {
-                let client = session.client()?;
-                let node = session.watched(client.drain_node(node.into(), true)).await?;
-                show(&if wait { until_drained(&client, node, session).await? } else { node }, output)
+                let client = invocation.client()?;
+                let node = invocation.watched(client.drain_node(node.into(), true)).await?;
+                show(&if wait { until_drained(&client, node, invocation).await? } else { node }, output)
             }
         }
     })
@@ -57,11 +57,11 @@ pub(crate) fn run(command: &NodeCommand, session: &Session) -> Result<(), Failur
 async fn until_drained(
     client: &Client,
     mut node: NodeDescription,
-    session: &Session,
+    invocation: &Invocation,
 ) -> Result<NodeDescription, Failure> {
-    let deadline = session.timeout().map(|timeout| tokio::time::Instant::now() + timeout);
+    let deadline = invocation.timeout().map(|timeout| tokio::time::Instant::now() + timeout);
     if node.leaders > 0 {
-        session.output.note(&format!(
+        invocation.output.note(&format!(
             "waiting: {} partitions of node {} have no other in-sync replica",
             node.leaders, node.node_id
         ));

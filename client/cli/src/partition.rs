@@ -9,7 +9,7 @@ use tidegate_client::{Client, MoveGoal, MovePlan, PartitionDescription, PlannedM
 use tidegate_types::ErrorCode;
 
 use crate::failure::Failure;
-use crate::session::Session;
+use crate::invocation::Invocation;
 use crate::syntax::topic_name;
 use crate::terminal::output::{Field, Look, Output, styled_table};
 use crate::terminal::screen::visible;
@@ -110,10 +110,10 @@ struct Listed {
     of: PartitionDescription,
 }
 
-pub(crate) fn run(command: &PartitionCommand, session: &Session) -> Result<(), Failure> {
-    let output = &session.output;
-    let client = session.client()?;
-    session.block_on(async {
+pub(crate) fn run(command: &PartitionCommand, invocation: &Invocation) -> Result<(), Failure> {
+    let output = &invocation.output;
+    let client = invocation.client()?;
+    invocation.block_on(async {
         match command {
             PartitionCommand::List { topics, node } => {
                 let mut listed = partitions(&client, topics).await?;
@@ -150,7 +150,7 @@ pub(crate) fn run(command: &PartitionCommand, session: &Session) -> Result<(), F
                 show_plan(&client, &goal, output).await
             }
             PartitionCommand::Move(MoveCommand::Apply { file, throttle, wait }) => {
-                apply(&client, file, *throttle, *wait, session).await
+                apply(&client, file, *throttle, *wait, invocation).await
             }
             PartitionCommand::Move(MoveCommand::Status) => show_moves(&client.reassignments().await?, output),
             PartitionCommand::Move(MoveCommand::Cancel { id }) => {
@@ -233,19 +233,19 @@ async fn apply(
     file: &Path,
     throttle: Option<u64>,
     waits: bool,
-    session: &Session,
+    invocation: &Invocation,
 ) -> Result<(), Failure> {
     let refuse = |error: &dyn std::fmt::Display| Failure::Local(format!("{}: {error}", file.display()));
     let text = std::fs::read(file).map_err(|error| refuse(&error))?;
     let mut plan: MovePlan = serde_json::from_slice(&text).map_err(|error| refuse(&error))?;
     if plan.partitions.is_empty() {
-        return show_moves(&[], &session.output);
+        return show_moves(&[], &invocation.output);
     }
     plan.throttle_bytes_per_second = throttle.or(plan.throttle_bytes_per_second);
     let mut moved = client.reassign(&plan).await?;
     let begun = tokio::time::Instant::now();
     while waits && moved.state == "running" {
-        if session.timeout().is_some_and(|timeout| begun.elapsed() >= timeout) {
+        if invocation.timeout().is_some_and(|timeout| begun.elapsed() >= timeout) {
             return Err(Failure::TooLate(format!(
                 "reassignment {} is still moving {} partitions",
                 moved.reassignment_id,
@@ -255,7 +255,7 @@ async fn apply(
         tokio::time::sleep(WAIT_INTERVAL).await;
         moved = client.reassignment(moved.reassignment_id).await?;
     }
-    show_moves(&[moved], &session.output)
+    show_moves(&[moved], &invocation.output)
 }
 
 fn show_moves(moves: &[Reassignment], output: &Output) -> Result<(), Failure> {

@@ -3,14 +3,14 @@
 use serde_json::json;
 
 use crate::failure::Failure;
-use crate::session::Session;
+use crate::invocation::Invocation;
 
 /// Calls `/readyz`. Every failure has exit code 1, as container engines expect.
-pub(crate) fn run(session: &Session) -> Result<(), Failure> {
-    session.block_on(async {
-        let client = session.read_client().map_err(|failure| not_ready(&failure))?;
+pub(crate) fn run(invocation: &Invocation) -> Result<(), Failure> {
+    invocation.block_on(async {
+        let client = invocation.read_client().map_err(|failure| not_ready(&failure))?;
         client.readiness().await.map_err(|error| not_ready(&error.into()))?;
-        session.output.result(&json!({"ready": true}), |_| "ready".to_owned())
+        invocation.output.result(&json!({"ready": true}), |_| "ready".to_owned())
     })
 }
 

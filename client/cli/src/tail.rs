@@ -8,12 +8,12 @@ use tidegate_client::{Client, Followed, Follower, Record};
 
 use crate::consume::{copy, finish};
 use crate::failure::Failure;
+use crate::invocation::Invocation;
 use crate::record::read::{Event, ReadOptions, Reader, known};
 use crate::record::show::{Show, record_format};
 use crate::record::span::{Known, Span};
 use crate::record::template::Template;
 use crate::record::{parse_partition, parse_records};
-use crate::session::Session;
 use crate::syntax::topic_name;
 use crate::terminal::numbers::{count, gap};
 
@@ -59,42 +59,42 @@ fn parse_lines(text: &str) -> Result<u64, String> {
     Some(lines).filter(|lines| *lines <= RECORDS_MAX).ok_or_else(too_many)
 }
 
-pub(crate) fn run(arguments: &Arguments, session: &Session) -> Result<(), Failure> {
-    let mut show = Show::new(record_format(&session.output, arguments.format.as_ref())?, &arguments.topic);
-    session.block_on_to_end(async {
+pub(crate) fn run(arguments: &Arguments, invocation: &Invocation) -> Result<(), Failure> {
+    let mut show = Show::new(record_format(&invocation.output, arguments.format.as_ref())?, &arguments.topic);
+    invocation.block_on_to_end(async {
         let result = tokio::select! {
-            result = tail(arguments, session, &mut show) => result,
+            result = tail(arguments, invocation, &mut show) => result,
             _ = tokio::signal::ctrl_c() => Err(Failure::Interrupted),
         };
         finish(result, &mut show)
     })
 }
 
-async fn tail(arguments: &Arguments, session: &Session, show: &mut Show<'_>) -> Result<(), Failure> {
-    let client = session.client()?;
-    let topic = session.watched(client.describe_topic(&arguments.topic)).await?;
-    let known = known(&client, &topic, &arguments.partitions, &session.output).await?;
-    let options = ReadOptions { limit: Some(arguments.lines), timeout: session.timeout(), ..ReadOptions::default() };
+async fn tail(arguments: &Arguments, invocation: &Invocation, show: &mut Show<'_>) -> Result<(), Failure> {
+    let client = invocation.client()?;
+    let topic = invocation.watched(client.describe_topic(&arguments.topic)).await?;
+    let known = known(&client, &topic, &arguments.partitions, &invocation.output).await?;
+    let options = ReadOptions { limit: Some(arguments.lines), timeout: invocation.timeout(), ..ReadOptions::default() };
     for record in &last(arguments.lines, &client, &topic.name, &known, options.clone()).await? {
         show.record(record)?;
     }
     if arguments.follow {
         show.flush()?;
         match client.follow(&topic.name, known.iter().map(|known| (known.partition, known.latest))).await {
-            Ok(follower) => return follow(follower, session, show).await,
+            Ok(follower) => return follow(follower, invocation, show).await,
             // Many proxies pass no WebSockets on.
-            Err(error) => session.output.note(&format!("no WebSocket ({error}); polling instead")),
+            Err(error) => invocation.output.note(&format!("no WebSocket ({error}); polling instead")),
         }
         let spans: Vec<_> =
             known.iter().map(|k| Span { partition: k.partition, next: k.latest, end: None, end_time: None }).collect();
         let options = ReadOptions { follow: true, limit: None, ..options };
-        copy(&mut Reader::open(&client, &topic.name, &spans, options).await?, session, show, None).await?;
+        copy(&mut Reader::open(&client, &topic.name, &spans, options).await?, invocation, show, None).await?;
     }
     Ok(())
 }
 
 /// Writes new records until an error that is not temporary.
-async fn follow(mut follower: Follower, session: &Session, show: &mut Show<'_>) -> Result<(), Failure> {
+async fn follow(mut follower: Follower, invocation: &Invocation, show: &mut Show<'_>) -> Result<(), Failure> {
     let mut is_retrying = false;
     loop {
         show.flush()?;
@@ -103,11 +103,11 @@ async fn follow(mut follower: Follower, session: &Session, show: &mut Show<'_>) 
         match followed {
             Ok(Followed::Records(records)) => records.iter().try_for_each(|record| show.record(record))?,
             Ok(Followed::Gap { partition, from, to }) => {
-                session.output.note(&format!("partition {partition}: {}", gap(from, to)))
+                invocation.output.note(&format!("partition {partition}: {}", gap(from, to)))
             }
             Err(error) if error.may_pass() => {
                 if !was_retrying {
-                    session.output.note(&format!("{error}; trying again"));
+                    invocation.output.note(&format!("{error}; trying again"));
                 }
                 tokio::time::sleep(RETRY_AFTER.max(error.retry_after())).await;
             }

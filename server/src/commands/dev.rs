@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use tidegate_cli::signals::Signals;
 use tidegate_cli::terminal::output::Output;
-use tidegate_cli::{Failure, Session, status_text};
+use tidegate_cli::{Failure, Invocation, status_text};
 use tidegate_client::{Client, ClusterDescription, RequestHeaders};
 
 use super::config::load_file;
@@ -61,15 +61,15 @@ struct Node {
     was_ready: bool,
 }
 
-pub(super) fn run(arguments: &DevArguments, session: &Session) -> Result<(), Failure> {
+pub(super) fn run(arguments: &DevArguments, invocation: &Invocation) -> Result<(), Failure> {
     keep_files_private();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut signals = runtime.block_on(async { Signals::listen() })?;
     let mut nodes = Vec::new();
-    let outcome = start(arguments, &session.output, &mut nodes).and_then(|()| {
+    let outcome = start(arguments, &invocation.output, &mut nodes).and_then(|()| {
         runtime.block_on(async {
             tokio::select! {
-                failure = watch(&mut nodes, &session.output) => failure,
+                failure = watch(&mut nodes, &invocation.output) => failure,
                 _ = signals.next() => Ok(()),
             }
         })

@@ -12,7 +12,7 @@ mod tests;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use tidegate_cli::{Failure, Session};
+use tidegate_cli::{Failure, Invocation};
 
 /// The commands that this crate adds to the command line.
 #[derive(Debug, clap::Subcommand)]
@@ -43,13 +43,13 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     tidegate_cli::run(arguments, execute)
 }
 
-fn execute(command: &NodeCommand, session: &Session) -> Result<(), Failure> {
+fn execute(command: &NodeCommand, invocation: &Invocation) -> Result<(), Failure> {
     match command {
-        NodeCommand::Serve(arguments) => serve::run(arguments, &session.output),
-        NodeCommand::Dev(arguments) => dev::run(arguments, session),
-        NodeCommand::Config(command) => config::run(command, &session.output),
-        NodeCommand::Doctor(arguments) => doctor::run(arguments, session),
-        NodeCommand::Log(command) => log::run(command, session),
+        NodeCommand::Serve(arguments) => serve::run(arguments, &invocation.output),
+        NodeCommand::Dev(arguments) => dev::run(arguments, invocation),
+        NodeCommand::Config(command) => config::run(command, &invocation.output),
+        NodeCommand::Doctor(arguments) => doctor::run(arguments, invocation),
+        NodeCommand::Log(command) => log::run(command, invocation),
     }
 }
 

@@ -21,8 +21,8 @@ use super::seal::Key;
 use super::selection::{brokers, matching};
 use super::{groups, history};
 use crate::failure::Failure;
+use crate::invocation::Invocation;
 use crate::record::progress::Progress;
-use crate::session::Session;
 use crate::terminal::output::{Field, Output, styled_table};
 
 /// The result for one topic.
@@ -60,16 +60,16 @@ struct Run<'r> {
 
 /// Backs up the topics that match `patterns`, or all, into the folder `path`.
 pub(super) async fn run(
-    session: &Session,
+    invocation: &Invocation,
     path: &Path,
     patterns: &[String],
     options: &AccountOptions,
 ) -> Result<(), Failure> {
     let key = options.key()?;
-    let client = &session.client()?;
-    let output = &session.output;
-    let retry = RetryLimit::new(session);
-    let cluster = session.watched(client.describe_cluster()).await?;
+    let client = &invocation.client()?;
+    let output = &invocation.output;
+    let retry = RetryLimit::new(invocation);
+    let cluster = invocation.watched(client.describe_cluster()).await?;
 
     let started_at = now();
     let groups = groups::read(client, retry).await;

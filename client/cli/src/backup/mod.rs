@@ -29,7 +29,7 @@ use clap_complete::ArgValueCompleter;
 
 use self::accounts::AccountOptions;
 use crate::failure::Failure;
-use crate::session::Session;
+use crate::invocation::Invocation;
 use crate::syntax::topic_name;
 
 /// The subcommands of `backup`.
@@ -80,14 +80,14 @@ pub(crate) enum BackupCommand {
     },
 }
 
-pub(crate) fn run(command: &BackupCommand, session: &Session) -> Result<(), Failure> {
+pub(crate) fn run(command: &BackupCommand, invocation: &Invocation) -> Result<(), Failure> {
     match command {
         BackupCommand::Create { path, topics, accounts } => {
-            session.block_on(create::run(session, path, topics, accounts))
+            invocation.block_on(create::run(invocation, path, topics, accounts))
         }
         BackupCommand::Restore { path, topics, new_name, accounts } => {
-            session.block_on(restore::run(session, path, topics, new_name.as_deref(), accounts))
+            invocation.block_on(restore::run(invocation, path, topics, new_name.as_deref(), accounts))
         }
-        BackupCommand::Verify { path, key_file } => verify::run(path, key_file.as_deref(), &session.output),
+        BackupCommand::Verify { path, key_file } => verify::run(path, key_file.as_deref(), &invocation.output),
     }
 }

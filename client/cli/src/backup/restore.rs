@@ -21,8 +21,8 @@ use super::selection::{brokers, matching};
 use super::upload::{Target, Upload};
 use super::{history, verify};
 use crate::failure::Failure;
+use crate::invocation::Invocation;
 use crate::record::progress::Progress;
-use crate::session::Session;
 use crate::terminal::output::{Field, Output, styled_table};
 
 const NEVER_SAVED: &str =
@@ -78,13 +78,13 @@ struct Run<'r> {
 
 /// Restores the topics that match `patterns`, or all. With `new_name`, a single topic gets that name.
 pub(super) async fn run(
-    session: &Session,
+    invocation: &Invocation,
     path: &Path,
     patterns: &[String],
     new_name: Option<&str>,
     options: &AccountOptions,
 ) -> Result<(), Failure> {
-    let output = &session.output;
+    let output = &invocation.output;
     let folder = &Folder::existing(path)?;
     let backup = &verify::finished(folder, output)?;
     let names = matching(backup.topics.keys().map(String::as_str), patterns, "in the backup")?;
@@ -93,9 +93,9 @@ pub(super) async fn run(
     }
     let is_whole = patterns.is_empty() && new_name.is_none();
 
-    let client = &session.client()?;
-    let retry = RetryLimit::new(session);
-    let known = session.watched(client.list_topics("")).await?;
+    let client = &invocation.client()?;
+    let retry = RetryLimit::new(invocation);
+    let known = invocation.watched(client.list_topics("")).await?;
     let cluster = unless(&[ErrorCode::Forbidden], retry.call(async || client.describe_cluster().await).await)?;
     let upload = Upload::new(client.clone(), retry, Progress::new(None, !output.is_quiet()));
     let mut run = Run { client, retry, output, folder, backup, cluster, upload };

@@ -7,7 +7,7 @@ use tidegate_types::ErrorCode;
 use tokio::time::Instant;
 
 use crate::failure::Failure;
-use crate::session::Session;
+use crate::invocation::Invocation;
 use crate::terminal::output::Output;
 
 /// How long a failing call is repeated without `--timeout`.
@@ -32,8 +32,8 @@ pub(super) struct Attempts<'s> {
 }
 
 impl<'s> RetryLimit<'s> {
-    pub(super) fn new(session: &'s Session) -> Self {
-        Self { output: &session.output, timeout: session.timeout().unwrap_or(TIMEOUT_DEFAULT) }
+    pub(super) fn new(invocation: &'s Invocation) -> Self {
+        Self { output: &invocation.output, timeout: invocation.timeout().unwrap_or(TIMEOUT_DEFAULT) }
     }
 
     /// Starts a new row of attempts.

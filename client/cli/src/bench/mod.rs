@@ -39,7 +39,7 @@ mod workers;
 use std::path::PathBuf;
 
 use crate::failure::Failure;
-use crate::session::Session;
+use crate::invocation::Invocation;
 use arguments::Load;
 
 /// The subcommands of `bench`.
@@ -78,7 +78,7 @@ pub(crate) struct ConsumeArguments {
     verify: Option<PathBuf>,
 }
 
-pub(crate) fn run(command: &BenchCommand, session: &Session) -> Result<(), Failure> {
+pub(crate) fn run(command: &BenchCommand, invocation: &Invocation) -> Result<(), Failure> {
     let (load, kind) = match command {
         BenchCommand::Produce(load) => (load.as_ref(), run::BenchKind::Produce),
         BenchCommand::Consume(arguments) => {
@@ -88,5 +88,5 @@ pub(crate) fn run(command: &BenchCommand, session: &Session) -> Result<(), Failu
         BenchCommand::Mixed(load) => (load.as_ref(), run::BenchKind::Mixed),
     };
     load.check(!matches!(kind, run::BenchKind::Produce))?;
-    session.block_on_to_end(Box::pin(run::run(load, &kind, session)))
+    invocation.block_on_to_end(Box::pin(run::run(load, &kind, invocation)))
 }

@@ -24,7 +24,7 @@ use super::progress::Progress;
 use super::schedule::Schedule;
 use super::tally::Tally;
 use crate::failure::Failure;
-use crate::session::Session;
+use crate::invocation::Invocation;
 use crate::signals::{Signals, StopSignal};
 
 /// The time limit of a request.
@@ -77,16 +77,16 @@ struct Shown {
 ///
 /// # Errors
 /// The error that ended the run early, or [`Failure::Local`] for a difference. The result was written before.
-pub(crate) async fn run(load: &Load, what: &BenchKind, session: &Session) -> Result<(), Failure> {
+pub(crate) async fn run(load: &Load, what: &BenchKind, invocation: &Invocation) -> Result<(), Failure> {
     let expected = match what {
         BenchKind::Consume { verify: Some(path) } => Some(file::read(path)?),
         _ => None,
     };
-    let server = session.server()?.url;
-    let client = session.client()?;
-    let node = Node::new(session.client_builder()?.endpoint()?, session.timeout().unwrap_or(TIMEOUT_DEFAULT));
+    let server = invocation.server()?.url;
+    let client = invocation.client()?;
+    let node = Node::new(invocation.client_builder()?.endpoint()?, invocation.timeout().unwrap_or(TIMEOUT_DEFAULT));
     let (topic, partitions) = interruptible(open_topic(&client, load)).await?;
-    let progress = Progress::new(session.output.is_quiet());
+    let progress = Progress::new(invocation.output.is_quiet());
     let bench = Bench { load, client, node, topic, partitions, is_own: load.topic.is_none(), progress };
     let shown = match what {
         BenchKind::Produce => bench.produce().await,
@@ -108,9 +108,16 @@ pub(crate) async fn run(load: &Load, what: &BenchKind, session: &Session) -> Res
     drop(progress);
     let is_kept = !is_own || load.keep;
     if !is_kept && let Err(error) = client.delete_topic(&topic).await {
-        session.output.note(&format!("topic {topic} was not deleted: {error}"));
+        invocation.output.note(&format!("topic {topic} was not deleted: {error}"));
     }
-    conclude(shown?, what, Settings::new(load, partitions), (server, topic, is_kept), session, load.result.as_deref())
+    conclude(
+        shown?,
+        what,
+        Settings::new(load, partitions),
+        (server, topic, is_kept),
+        invocation,
+        load.result.as_deref(),
+    )
 }
 
 /// Cancels `work` after a signal.
@@ -145,7 +152,7 @@ fn conclude(
     what: &BenchKind,
     settings: Settings,
     (server, topic, topic_kept): (String, String, bool),
-    session: &Session,
+    invocation: &Invocation,
     path: Option<&std::path::Path>,
 ) -> Result<(), Failure> {
     let interrupted = shown.stopped_by.map(|stop| format!("it was {}", stop.word()));
@@ -172,7 +179,7 @@ fn conclude(
         ended_early: shown.ended_early.as_ref().map(ToString::to_string).or(interrupted),
         integrity,
     };
-    session.output.result(&outcome, |_| outcome.text())?;
+    invocation.output.result(&outcome, |_| outcome.text())?;
     if let Some(path) = path {
         file::write(path, &outcome)?;
     }

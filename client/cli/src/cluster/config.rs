@@ -7,7 +7,7 @@ use tidegate_client::Client;
 use tidegate_types::{cluster_config, topic_config};
 
 use crate::failure::Failure;
-use crate::session::Session;
+use crate::invocation::Invocation;
 use crate::syntax::config_keys::{self, key_value};
 use crate::terminal::output::{Format, Output};
 use crate::topic::{cluster_plan, configs_text};
@@ -57,18 +57,18 @@ pub(crate) struct UnsetArguments {
     yes: bool,
 }
 
-pub(super) fn run(command: &ConfigCommand, session: &Session) -> Result<(), Failure> {
-    let output = &session.output;
-    session.block_on(session.watched(async {
+pub(super) fn run(command: &ConfigCommand, invocation: &Invocation) -> Result<(), Failure> {
+    let output = &invocation.output;
+    invocation.block_on(invocation.watched(async {
         match command {
-            ConfigCommand::Get(arguments) => get(&session.read_client()?, &arguments.keys, output).await,
+            ConfigCommand::Get(arguments) => get(&invocation.read_client()?, &arguments.keys, output).await,
             ConfigCommand::Set(SetArguments { configs, yes }) => {
                 let wanted = configs.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect();
-                alter(&session.client()?, &wanted, *yes, output).await
+                alter(&invocation.client()?, &wanted, *yes, output).await
             }
             ConfigCommand::Unset(UnsetArguments { keys, yes }) => {
                 let wanted = keys.iter().map(|key| (key.clone(), None)).collect();
-                alter(&session.client()?, &wanted, *yes, output).await
+                alter(&invocation.client()?, &wanted, *yes, output).await
             }
         }
     }))

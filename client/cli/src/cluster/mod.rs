@@ -13,8 +13,8 @@ use tidegate_types::time::SystemClock;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
 use crate::failure::Failure;
+use crate::invocation::Invocation;
 use crate::node::nodes_table;
-use crate::session::Session;
 use crate::syntax::time::{self, parse_positive_duration};
 use crate::terminal::output::{CellColor, Look, Output, paint};
 
@@ -52,24 +52,24 @@ pub(crate) struct HealthArguments {
     interval: Duration,
 }
 
-pub(crate) fn run(command: &ClusterCommand, session: &Session) -> Result<(), Failure> {
+pub(crate) fn run(command: &ClusterCommand, invocation: &Invocation) -> Result<(), Failure> {
     if let ClusterCommand::Config(command) = command {
-        return config::run(command, session);
+        return config::run(command, invocation);
     }
-    session.block_on(async {
-        let client = &session.read_client()?;
+    invocation.block_on(async {
+        let client = &invocation.read_client()?;
         match command {
             ClusterCommand::Config(_) => Ok(()),
             ClusterCommand::Members(command) => {
-                session.watched(members::run(command, &session.client()?, &session.output)).await
+                invocation.watched(members::run(command, &invocation.client()?, &invocation.output)).await
             }
-            ClusterCommand::Status => session.watched(status(client, &session.output)).await,
+            ClusterCommand::Status => invocation.watched(status(client, &invocation.output)).await,
             ClusterCommand::Health(arguments) if arguments.watch || arguments.exit_when_healthy => {
-                watch(client, arguments, session.timeout(), &session.output).await
+                watch(client, arguments, invocation.timeout(), &invocation.output).await
             }
             ClusterCommand::Health(_) => {
-                let health = Health::of(&session.watched(client.describe_cluster()).await?);
-                session.output.result(&health, |look| health.text(look))?;
+                let health = Health::of(&invocation.watched(client.describe_cluster()).await?);
+                invocation.output.result(&health, |look| health.text(look))?;
                 if health.healthy { Ok(()) } else { Err(Failure::CheckFailed) }
             }
         }

@@ -6,9 +6,9 @@ use tidegate_client::{Client, GroupConsumer, GroupGap};
 use tokio::time::{Instant, timeout};
 
 use crate::failure::Failure;
+use crate::invocation::Invocation;
 use crate::record::position::PositionArgument;
 use crate::record::show::Show;
-use crate::session::Session;
 use crate::signals::Signals;
 use crate::terminal::numbers::gap;
 
@@ -37,9 +37,13 @@ pub(super) struct Reading<'a> {
 
 /// Writes records until the end of the topic, or until a signal. A record counts as read when it is written to the
 /// output.
-pub(super) async fn consume(reading: &Reading<'_>, session: &Session, show: &mut Show<'_>) -> Result<(), Failure> {
+pub(super) async fn consume(
+    reading: &Reading<'_>,
+    invocation: &Invocation,
+    show: &mut Show<'_>,
+) -> Result<(), Failure> {
     let mut signals = Signals::listen()?;
-    let client = session.client()?;
+    let client = invocation.client()?;
     // Errors are reported before they are retried.
     let consumer = client.group_consumer(reading.group).topic(reading.topic).client_id("tidegate consume");
     let consumer = consumer.retry_timeout(Some(Duration::ZERO));
@@ -53,7 +57,7 @@ pub(super) async fn consume(reading: &Reading<'_>, session: &Session, show: &mut
         }
     };
     let result = tokio::select! {
-        result = copy(&client, &mut consumer, reading, session, show) => result,
+        result = copy(&client, &mut consumer, reading, invocation, show) => result,
         signal = signals.next() => Err(signal.failure()),
     };
     let left = tokio::select! {
@@ -67,7 +71,7 @@ pub(super) async fn consume(reading: &Reading<'_>, session: &Session, show: &mut
             if result.is_ok() {
                 return Err(Failure::TooLate(text));
             }
-            session.output.note(&text);
+            invocation.output.note(&text);
             result
         }
         _ => result,
@@ -93,11 +97,11 @@ async fn copy(
     client: &Client,
     consumer: &mut GroupConsumer,
     reading: &Reading<'_>,
-    session: &Session,
+    invocation: &Invocation,
     show: &mut Show<'_>,
 ) -> Result<(), Failure> {
     // A group can wait for a topic that does not exist yet, but here the name is probably wrong.
-    session.watched(client.describe_topic(reading.topic)).await?;
+    invocation.watched(client.describe_topic(reading.topic)).await?;
     let mut has_joined = false;
     let mut failing_since = None;
     loop {
@@ -122,7 +126,7 @@ async fn copy(
                     return Err(error.into());
                 }
                 if failing_since.is_none() {
-                    session.output.note(&format!("{error}; trying again"));
+                    invocation.output.note(&format!("{error}; trying again"));
                 }
                 failing_since = Some(since);
                 tokio::time::sleep(RETRY_AFTER.max(error.retry_after())).await;
@@ -132,7 +136,7 @@ async fn copy(
         };
         failing_since = None;
         for GroupGap { partition: at, from_offset, to_offset } in &polled.skipped {
-            session.output.note(&format!("{}-{}: {}", at.topic, at.partition, gap(*from_offset, *to_offset)));
+            invocation.output.note(&format!("{}-{}: {}", at.topic, at.partition, gap(*from_offset, *to_offset)));
         }
         for record in &polled.records {
             show.record(&record.record)?;
@@ -141,7 +145,7 @@ async fn copy(
             if before.is_empty()
                 && client.describe_group(reading.group).await.is_ok_and(|group| group.members.len() > 1)
             {
-                session.output.note("other members of the group have all partitions");
+                invocation.output.note("other members of the group have all partitions");
             }
             return Ok(());
         }

@@ -10,13 +10,13 @@ use futures_util::FutureExt;
 use tidegate_types::time::{Clock, SystemClock};
 
 use crate::failure::Failure;
+use crate::invocation::Invocation;
 use crate::record::position::PositionArgument;
 use crate::record::read::{Event, ReadOptions, Reader, known, spans};
 use crate::record::show::{Show, record_format};
 use crate::record::span::Range;
 use crate::record::template::Template;
 use crate::record::{parse_partition, parse_records};
-use crate::session::Session;
 use crate::syntax::topic_name;
 
 const EXAMPLES: &str = "\
@@ -67,17 +67,17 @@ pub(crate) struct Arguments {
     format: Option<Template>,
 }
 
-pub(crate) fn run(arguments: &Arguments, session: &Session) -> Result<(), Failure> {
-    let mut show = Show::new(record_format(&session.output, arguments.format.as_ref())?, &arguments.topic);
-    session.block_on_to_end(async {
+pub(crate) fn run(arguments: &Arguments, invocation: &Invocation) -> Result<(), Failure> {
+    let mut show = Show::new(record_format(&invocation.output, arguments.format.as_ref())?, &arguments.topic);
+    invocation.block_on_to_end(async {
         if let Some(group) = &arguments.group {
             let Arguments { topic, from, follow, limit, .. } = arguments;
             let reading = group::Reading { group, topic, from: *from, follow: *follow, limit: *limit };
-            let result = group::consume(&reading, session, &mut show).await;
+            let result = group::consume(&reading, invocation, &mut show).await;
             return finish(result, &mut show);
         }
         let result = tokio::select! {
-            result = consume(arguments, session, &mut show) => result,
+            result = consume(arguments, invocation, &mut show) => result,
             _ = tokio::signal::ctrl_c() => Err(Failure::Interrupted),
         };
         finish(result, &mut show)
@@ -98,23 +98,23 @@ pub(crate) fn finish(result: Result<(), Failure>, show: &mut Show<'_>) -> Result
     }
 }
 
-async fn consume(arguments: &Arguments, session: &Session, show: &mut Show<'_>) -> Result<(), Failure> {
-    let client = session.client()?;
-    let topic = session.watched(client.describe_topic(&arguments.topic)).await?;
-    let known = known(&client, &topic, &arguments.partitions, &session.output).await?;
+async fn consume(arguments: &Arguments, invocation: &Invocation, show: &mut Show<'_>) -> Result<(), Failure> {
+    let client = invocation.client()?;
+    let topic = invocation.watched(client.describe_topic(&arguments.topic)).await?;
+    let known = known(&client, &topic, &arguments.partitions, &invocation.output).await?;
     let range = Range { from: arguments.from, until: arguments.until, follow: arguments.follow };
     let now = SystemClock::new().wall().millis();
     let spans = spans(&client, &topic.name, &known, &range, now).await?;
     let key = arguments.key.as_ref().map(|key| Bytes::copy_from_slice(key.as_bytes()));
     // With a key, the number of records to read is not known.
     let limit = arguments.limit.filter(|_| key.is_none());
-    let options = ReadOptions { follow: arguments.follow, key, limit, timeout: session.timeout() };
+    let options = ReadOptions { follow: arguments.follow, key, limit, timeout: invocation.timeout() };
     let mut reader = Reader::open(&client, &topic.name, &spans, options).await?;
-    copy(&mut reader, session, show, arguments.limit).await?;
+    copy(&mut reader, invocation, show, arguments.limit).await?;
     // Programs do not need the note.
     if show.written() == 0 && arguments.limit != Some(0) && std::io::stderr().is_terminal() {
         let is_empty = known.iter().all(|partition| partition.earliest == partition.latest);
-        session.output.note(if is_empty { "no records: the topic is empty" } else { "no records in this range" });
+        invocation.output.note(if is_empty { "no records: the topic is empty" } else { "no records in this range" });
     }
     Ok(())
 }
@@ -140,7 +140,7 @@ pub(crate) fn tip(words: &[&str], kind: clap::error::ErrorKind) -> Option<&'stat
 /// Writes the reader's records, `limit` at most. Flushes the output before it waits.
 pub(crate) async fn copy(
     reader: &mut Reader,
-    session: &Session,
+    invocation: &Invocation,
     show: &mut Show<'_>,
     limit: Option<u64>,
 ) -> Result<(), Failure> {
@@ -167,7 +167,7 @@ pub(crate) async fn copy(
             }
             Some(Event::Retry(reason)) => {
                 if !is_retrying {
-                    session.output.note(&format!("{reason}; trying again"));
+                    invocation.output.note(&format!("{reason}; trying again"));
                 }
                 is_retrying = true;
             }

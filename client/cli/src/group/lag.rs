@@ -11,7 +11,7 @@ use tidegate_types::time::SystemClock;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::failure::Failure;
-use crate::session::Session;
+use crate::invocation::Invocation;
 use crate::syntax::time::{self, parse_positive_duration};
 use crate::terminal::numbers::{records, things};
 
@@ -73,11 +73,11 @@ impl Lag {
 }
 
 /// Shows the lag once, or until Ctrl-C. Temporary errors do not end the watch.
-pub(super) async fn run(arguments: &LagArguments, session: &Session) -> Result<(), Failure> {
-    let client = session.read_client()?;
-    let output = &session.output;
+pub(super) async fn run(arguments: &LagArguments, invocation: &Invocation) -> Result<(), Failure> {
+    let client = invocation.read_client()?;
+    let output = &invocation.output;
     if !arguments.watch {
-        let lag = Lag::of(session.watched(client.describe_group(&arguments.group)).await?);
+        let lag = Lag::of(invocation.watched(client.describe_group(&arguments.group)).await?);
         return output.named(&lag.group_id, &lag, |_| lag.text());
     }
     let mut ticks = interval(arguments.interval);

@@ -14,8 +14,8 @@ use tidegate_types::Clock;
 use tidegate_types::time::SystemClock;
 
 use crate::failure::Failure;
+use crate::invocation::Invocation;
 use crate::record::position::PositionArgument;
-use crate::session::Session;
 use crate::terminal::numbers::{records, things};
 use crate::terminal::output::{CellColor, Field, Look, Output, styled_table};
 
@@ -92,30 +92,30 @@ async fn exported(client: &Client, name: &str) -> Result<GroupDescription, Failu
     Ok(group)
 }
 
-pub(crate) fn run(command: &GroupCommand, session: &Session) -> Result<(), Failure> {
-    let output = &session.output;
-    session.block_on(async {
-        let client = session.read_client()?;
+pub(crate) fn run(command: &GroupCommand, invocation: &Invocation) -> Result<(), Failure> {
+    let output = &invocation.output;
+    invocation.block_on(async {
+        let client = invocation.read_client()?;
         match command {
-            GroupCommand::List => list(&session.watched(client.list_groups()).await?, output),
+            GroupCommand::List => list(&invocation.watched(client.list_groups()).await?, output),
             GroupCommand::Describe { group } => {
-                let group = session.watched(client.describe_group(group)).await?;
+                let group = invocation.watched(client.describe_group(group)).await?;
                 output.named(&group.group_id, &group, |look| text(look, &group))
             }
-            GroupCommand::Lag(arguments) => lag::run(arguments, session).await,
-            GroupCommand::Seek(arguments) => session.watched(seek(&client, arguments, output)).await,
+            GroupCommand::Lag(arguments) => lag::run(arguments, invocation).await,
+            GroupCommand::Seek(arguments) => invocation.watched(seek(&client, arguments, output)).await,
             GroupCommand::Export { group } => {
-                let group = session.watched(exported(&client, group)).await?;
+                let group = invocation.watched(exported(&client, group)).await?;
                 let name = |at: &GroupPartition| format!("{}-{}", at.topic, at.partition);
                 output.list(&group.partitions, name, |_| offsets_file::write(&group.partitions))
             }
             GroupCommand::Delete { group, topic: Some(topic) } => {
-                session.watched(client.delete_offsets(group, topic)).await?;
+                invocation.watched(client.delete_offsets(group, topic)).await?;
                 output.note(&format!("group {group} has no offsets in {topic} now"));
                 Ok(())
             }
             GroupCommand::Delete { group, topic: None } => {
-                session.watched(client.delete_group(group)).await?;
+                invocation.watched(client.delete_group(group)).await?;
                 output.note(&format!("group {group} is deleted"));
                 Ok(())
             }

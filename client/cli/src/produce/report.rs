@@ -7,9 +7,9 @@ use tidegate_client::{Error, Problem, ProducerError};
 use tidegate_types::{ErrorCode, SideEffects};
 
 use crate::failure::Failure;
+use crate::invocation::Invocation;
 use crate::record::delivery_report::DeliveryReport;
 use crate::record::split::InputError;
-use crate::session::Session;
 use crate::signals::StopSignal;
 use crate::terminal::output::Format;
 
@@ -37,7 +37,7 @@ impl End {
 }
 
 pub(super) struct Report<'r> {
-    pub(super) session: &'r Session,
+    pub(super) invocation: &'r Invocation,
     pub(super) topic: &'r str,
     /// The first line of the input that was read.
     pub(super) from_line: u64,
@@ -55,7 +55,7 @@ impl Report<'_> {
         if let End::BadInput(error) = &end {
             self.deliveries.breaks(error.line);
         }
-        let output = &self.session.output;
+        let output = &self.invocation.output;
         let summary = self.deliveries.summary(self.topic, self.elapsed);
         let is_summary_wanted = matches!(output.format(), Format::Json | Format::Yaml);
         let shown = if is_summary_wanted { output.result(&summary, |_| String::new()) } else { Ok(()) };
@@ -90,7 +90,7 @@ impl Report<'_> {
 
     /// A failure on this machine. For programs it has side effects if records may have been written.
     fn local(&self, reason: &str) -> Failure {
-        if !self.session.output.format().is_for_programs() {
+        if !self.invocation.output.format().is_for_programs() {
             return Failure::Local(format!("{reason}\n  {}", self.account()));
         }
         let problem = Problem {

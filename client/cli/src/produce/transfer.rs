@@ -18,12 +18,12 @@ use super::outage_notice::{Notice, OutageNotice};
 use super::report::End;
 use super::sender::Sender;
 use crate::failure::Failure;
+use crate::invocation::Invocation;
 use crate::record::delivery_report::{DeliveryReport, Position};
 use crate::record::feed::Chunk;
 use crate::record::input::Numbered;
 use crate::record::progress::Progress;
 use crate::record::split::InputError;
-use crate::session::Session;
 use crate::signals::Signals;
 use crate::syntax::time::took;
 
@@ -62,7 +62,7 @@ pub(super) enum PositionFormat {
 }
 
 pub(super) struct Transfer<'s> {
-    session: &'s Session,
+    invocation: &'s Invocation,
     sender: Sender,
     progress: Progress,
     format: PositionFormat,
@@ -85,11 +85,11 @@ pub(super) struct Transfer<'s> {
 }
 
 impl<'s> Transfer<'s> {
-    pub(super) fn new(session: &'s Session, sender: Sender, progress: Progress, format: PositionFormat) -> Self {
+    pub(super) fn new(invocation: &'s Invocation, sender: Sender, progress: Progress, format: PositionFormat) -> Self {
         let mut check = tokio::time::interval(CHECK_INTERVAL);
         check.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Self {
-            session,
+            invocation,
             sender,
             progress,
             format,
@@ -287,7 +287,7 @@ impl<'s> Transfer<'s> {
         if self.positions.is_empty() {
             return;
         }
-        let written = self.session.output.text(&self.positions);
+        let written = self.invocation.output.text(&self.positions);
         self.positions.clear();
         match written {
             Ok(()) => {}
@@ -316,7 +316,7 @@ impl<'s> Transfer<'s> {
     }
 
     fn note(&self, text: &str) {
-        self.progress.aside(|| self.session.output.note(text));
+        self.progress.aside(|| self.invocation.output.note(text));
     }
 }
 

@@ -6,7 +6,7 @@ use tidegate_client::security::{
 
 use super::words::{Resource, api_name, operation, principal, resource_text, safe};
 use crate::failure::Failure;
-use crate::session::Session;
+use crate::invocation::Invocation;
 use crate::terminal::output::{CellColor, Field, Look, paint, styled_table};
 
 /// The subcommands of `acl`.
@@ -166,28 +166,28 @@ impl GrantArguments {
     }
 }
 
-pub(crate) fn run(command: &AclCommand, session: &Session) -> Result<(), Failure> {
+pub(crate) fn run(command: &AclCommand, invocation: &Invocation) -> Result<(), Failure> {
     let nothing = AclChange::default();
-    session.block_on(session.watched(async {
+    invocation.block_on(invocation.watched(async {
         match command {
-            AclCommand::List(arguments) => list(arguments, session).await,
-            AclCommand::Add(rule) => alter(&AclChange { add: rule.acls(), ..nothing }, session).await,
-            AclCommand::Remove(rule) => alter(&AclChange { remove: rule.acls(), ..nothing }, session).await,
-            AclCommand::Grant(role) => alter(&AclChange { grant: role.grants()?, ..nothing }, session).await,
-            AclCommand::Revoke(role) => alter(&AclChange { revoke: role.grants()?, ..nothing }, session).await,
-            AclCommand::Check(arguments) => check(arguments, session).await,
+            AclCommand::List(arguments) => list(arguments, invocation).await,
+            AclCommand::Add(rule) => alter(&AclChange { add: rule.acls(), ..nothing }, invocation).await,
+            AclCommand::Remove(rule) => alter(&AclChange { remove: rule.acls(), ..nothing }, invocation).await,
+            AclCommand::Grant(role) => alter(&AclChange { grant: role.grants()?, ..nothing }, invocation).await,
+            AclCommand::Revoke(role) => alter(&AclChange { revoke: role.grants()?, ..nothing }, invocation).await,
+            AclCommand::Check(arguments) => check(arguments, invocation).await,
         }
     }))
 }
 
-async fn list(arguments: &ListArguments, session: &Session) -> Result<(), Failure> {
+async fn list(arguments: &ListArguments, invocation: &Invocation) -> Result<(), Failure> {
     let resource = arguments.resource.as_ref();
     let filter = AclFilter {
         principal: arguments.principal.clone(),
         resource_type: resource.map(|resource| resource.kind),
         name: resource.and_then(Resource::named),
     };
-    let mut acls = session.read_client()?.list_acls(&filter).await?;
+    let mut acls = invocation.read_client()?.list_acls(&filter).await?;
     acls.retain(|acl| resource.is_none_or(|resource| resource.pattern == acl.pattern_type));
     let name = |acl: &Acl| {
         format!(
@@ -199,24 +199,24 @@ async fn list(arguments: &ListArguments, session: &Session) -> Result<(), Failur
             safe(&acl.host)
         )
     };
-    session.output.list(&acls, name, |look| table(look, &acls))
+    invocation.output.list(&acls, name, |look| table(look, &acls))
 }
 
-async fn alter(change: &AclChange, session: &Session) -> Result<(), Failure> {
-    let changed = session.client()?.alter_acls(change).await?;
+async fn alter(change: &AclChange, invocation: &Invocation) -> Result<(), Failure> {
+    let changed = invocation.client()?.alter_acls(change).await?;
     let is_removal = !change.remove.is_empty() || !change.revoke.is_empty();
     // A mistyped removal must not look as if it had taken a right away.
     if is_removal && changed.removed.is_empty() {
         return Err(Failure::NotFound("there is no such ACL; `tidegate acl list` lists them".to_owned()));
     }
-    session.output.result(&changed, |look| match (is_removal, changed.added.is_empty()) {
+    invocation.output.result(&changed, |look| match (is_removal, changed.added.is_empty()) {
         (true, _) => format!("removed:\n{}", table(look, &changed.removed)),
         (false, false) => format!("added:\n{}", table(look, &changed.added)),
         (false, true) => "nothing was added: the ACLs exist already".to_owned(),
     })
 }
 
-async fn check(arguments: &CheckArguments, session: &Session) -> Result<(), Failure> {
+async fn check(arguments: &CheckArguments, invocation: &Invocation) -> Result<(), Failure> {
     if arguments.resource.pattern == PatternType::Prefixed {
         return Err(Failure::Usage("a check is about one resource: its name cannot end with *".to_owned()));
     }
@@ -232,8 +232,8 @@ async fn check(arguments: &CheckArguments, session: &Session) -> Result<(), Fail
         resource_type: arguments.resource.kind,
         name: arguments.resource.named(),
     };
-    let decision = session.read_client()?.check_acl(&question).await?;
-    session.output.result(&decision, |look| {
+    let decision = invocation.read_client()?.check_acl(&question).await?;
+    invocation.output.result(&decision, |look| {
         let verdict = if decision.allowed {
             paint(look.colour, CellColor::Good, "allowed")
         } else {

@@ -8,8 +8,8 @@ use tidegate_types::ErrorCode;
 use super::prompt;
 use super::words::{end_text, lifetime, listed, safe, scope_text};
 use crate::failure::Failure;
-use crate::session::Session;
-use crate::session::contexts_file::{Contexts, Login};
+use crate::invocation::Invocation;
+use crate::invocation::contexts_file::{Contexts, Login};
 use crate::syntax::time::shown;
 
 /// The default lifetime of a login with a password: 12 hours.
@@ -36,8 +36,8 @@ pub(crate) struct Arguments {
     expires: Option<u64>,
 }
 
-pub(crate) fn login(arguments: &Arguments, session: &Session) -> Result<(), Failure> {
-    session.block_on(store_login(arguments, session)).map_err(|failure| match failure {
+pub(crate) fn login(arguments: &Arguments, invocation: &Invocation) -> Result<(), Failure> {
+    invocation.block_on(store_login(arguments, invocation)).map_err(|failure| match failure {
         // The usual advice is to log in.
         Failure::Advised(Error::Problem(problem), _) if problem.known_code() == Some(ErrorCode::Unauthenticated) => {
             Failure::Advised(Error::Problem(problem), "nothing was stored".to_owned())
@@ -46,9 +46,9 @@ pub(crate) fn login(arguments: &Arguments, session: &Session) -> Result<(), Fail
     })
 }
 
-async fn store_login(arguments: &Arguments, session: &Session) -> Result<(), Failure> {
-    let output = &session.output;
-    let (server, access) = session.destination()?;
+async fn store_login(arguments: &Arguments, invocation: &Invocation) -> Result<(), Failure> {
+    let output = &invocation.output;
+    let (server, access) = invocation.destination()?;
     // An address without a scheme means `http://`, so the secret would cross the network unencrypted.
     if !server.url.contains("://")
         && !["localhost:", "127.0.0.1:", "[::1]:"].iter().any(|host| server.url.starts_with(host))
@@ -57,7 +57,7 @@ async fn store_login(arguments: &Arguments, session: &Session) -> Result<(), Fai
             "a login needs an address with https://, or with http:// for a network that you trust".to_owned(),
         ));
     }
-    let secret = match (&arguments.user, session.flags().token()) {
+    let secret = match (&arguments.user, invocation.flags().token()) {
         (Some(_), Some(_)) => return Err(Failure::Usage("--user and --token cannot be used together".to_owned())),
         (None, Some(token)) => token,
         (None, None) => prompt::secret("token").await?.expose().trim().into(),
@@ -67,8 +67,8 @@ async fn store_login(arguments: &Arguments, session: &Session) -> Result<(), Fai
         Some(user) => access.with_password(user, &secret)?,
         None => access.with_token(&secret),
     };
-    let client = session.client_with(&server.url, &access)?;
-    let caller = session.watched(client.whoami()).await?;
+    let client = invocation.client_with(&server.url, &access)?;
+    let caller = invocation.watched(client.whoami()).await?;
     if caller.method == "none" {
         return output.change(
             &json!({"principal": caller.principal}),
@@ -78,14 +78,14 @@ async fn store_login(arguments: &Arguments, session: &Session) -> Result<(), Fai
     let (login, expires_at) = if arguments.user.is_some() {
         let expires_in_ms = Some(arguments.expires.unwrap_or(LIFETIME_DEFAULT_MS));
         let settings = NewToken { name: Some("login".to_owned()), expires_in_ms, ..NewToken::default() };
-        let CreatedToken { info, token } = session.watched(client.create_token(&settings)).await?;
+        let CreatedToken { info, token } = invocation.watched(client.create_token(&settings)).await?;
         (Login { token, minted_id: Some(info.id) }, info.expires_at)
     } else {
         (Login { token: secret, minted_id: None }, caller.expires_at)
     };
     let mut contexts = Contexts::read()?;
-    let name = session.context_name(&contexts).unwrap_or_else(|| contexts.add_for(&server.url));
-    contexts.log_in(&name, login, session.flags())?;
+    let name = invocation.context_name(&contexts).unwrap_or_else(|| contexts.add_for(&server.url));
+    contexts.log_in(&name, login, invocation.flags())?;
     contexts.write()?;
     let mut result = json!({"principal": caller.principal, "context": name});
     if let Some(end) = expires_at {
@@ -95,28 +95,33 @@ async fn store_login(arguments: &Arguments, session: &Session) -> Result<(), Fai
         &result,
         &format!("logged in as {} in context {name}; the login {}", safe(&caller.principal), end_text(expires_at)),
     )?;
-    if session.has_token_variable() {
+    if invocation.has_token_variable() {
         output.note("TIDEGATE_TOKEN is set, and commands use it instead of the login");
     }
     Ok(())
 }
 
-pub(crate) fn logout(session: &Session) -> Result<(), Failure> {
-    session.block_on(async {
-        let (server, access) = session.destination()?;
+pub(crate) fn logout(invocation: &Invocation) -> Result<(), Failure> {
+    invocation.block_on(async {
+        let (server, access) = invocation.destination()?;
         let mut contexts = Contexts::read()?;
-        let name = session.context_name(&contexts).unwrap_or_default();
+        let name = invocation.context_name(&contexts).unwrap_or_default();
         let Some(Login { token, minted_id }) = contexts.log_out(&name) else {
-            return session.output.change(&json!({"revoked": false}), &format!("there is no login for {}", server.url));
+            return invocation
+                .output
+                .change(&json!({"revoked": false}), &format!("there is no login for {}", server.url));
         };
         // The token leaves the file even if no node answers.
         contexts.write()?;
         let Some(id) = minted_id else {
             let message =
                 format!("logged out of context {name}; the token stays valid, because `login` has not created it");
-            return session.output.change(&json!({"context": name, "revoked": false}), &message);
+            return invocation.output.change(&json!({"context": name, "revoked": false}), &message);
         };
-        match session.watched(session.client_with(&server.url, &access.with_token(&token))?.revoke_token(&id)).await {
+        match invocation
+            .watched(invocation.client_with(&server.url, &access.with_token(&token))?.revoke_token(&id))
+            .await
+        {
             // A token that is refused has ended already.
             Err(error)
                 if error.problem().is_none_or(|problem| problem.known_code() != Some(ErrorCode::Unauthenticated)) =>
@@ -126,7 +131,7 @@ pub(crate) fn logout(session: &Session) -> Result<(), Failure> {
                     format!("the login is removed, but its token is not revoked: `tidegate token revoke {id}`"),
                 ))
             }
-            _ => session.output.change(
+            _ => invocation.output.change(
                 &json!({"context": name, "revoked": true}),
                 &format!("logged out of context {name}; the token is revoked"),
             ),
@@ -134,10 +139,10 @@ pub(crate) fn logout(session: &Session) -> Result<(), Failure> {
     })
 }
 
-pub(crate) fn whoami(session: &Session) -> Result<(), Failure> {
-    session.block_on(async {
-        let caller = session.watched(session.read_client()?.whoami()).await?;
-        session.output.named(&safe(&caller.principal), &caller, |_| caller_text(&caller))
+pub(crate) fn whoami(invocation: &Invocation) -> Result<(), Failure> {
+    invocation.block_on(async {
+        let caller = invocation.watched(invocation.read_client()?.whoami()).await?;
+        invocation.output.named(&safe(&caller.principal), &caller, |_| caller_text(&caller))
     })
 }
 

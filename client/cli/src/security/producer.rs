@@ -4,7 +4,7 @@ use tidegate_client::security::ProducerName;
 
 use super::words::{principal, safe};
 use crate::failure::Failure;
-use crate::session::Session;
+use crate::invocation::Invocation;
 use crate::terminal::output::{Field, Look, styled_table};
 
 /// The subcommands of `producer`.
@@ -34,16 +34,16 @@ pub(crate) enum ProducerCommand {
     },
 }
 
-pub(crate) fn run(command: &ProducerCommand, session: &Session) -> Result<(), Failure> {
-    let output = &session.output;
-    session.block_on(session.watched(async {
+pub(crate) fn run(command: &ProducerCommand, invocation: &Invocation) -> Result<(), Failure> {
+    let output = &invocation.output;
+    invocation.block_on(invocation.watched(async {
         match command {
             ProducerCommand::List { principal } => {
-                let names = session.read_client()?.list_producer_names(principal.as_deref()).await?;
+                let names = invocation.read_client()?.list_producer_names(principal.as_deref()).await?;
                 output.list(&names, |it| safe(&it.name), |look| table(look, &names))
             }
             ProducerCommand::Unbind { principal, name, .. } => {
-                let client = session.client()?;
+                let client = invocation.client()?;
                 let mut names = client.list_producer_names(Some(principal)).await?;
                 names.retain(|it| name.as_ref().is_none_or(|name| it.name == *name));
                 if names.is_empty() {

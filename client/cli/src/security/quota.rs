@@ -4,7 +4,7 @@ use tidegate_client::security::{Quota, Rate, Usage};
 
 use super::words::{principal, safe};
 use crate::failure::Failure;
-use crate::session::Session;
+use crate::invocation::Invocation;
 use crate::terminal::output::{Field, Look, styled_table};
 
 /// The subcommands of `quota`.
@@ -64,28 +64,28 @@ impl RateArguments {
     }
 }
 
-pub(crate) fn run(command: &QuotaCommand, session: &Session) -> Result<(), Failure> {
-    let output = &session.output;
-    session.block_on(session.watched(async {
+pub(crate) fn run(command: &QuotaCommand, invocation: &Invocation) -> Result<(), Failure> {
+    let output = &invocation.output;
+    invocation.block_on(invocation.watched(async {
         match command {
             QuotaCommand::List => {
-                let quotas = session.read_client()?.list_quotas().await?;
+                let quotas = invocation.read_client()?.list_quotas().await?;
                 output.list(&quotas, |quota| safe(&quota.principal), |look| table(look, &quotas))
             }
             QuotaCommand::Usage { principal } => {
-                let usage = session.read_client()?.list_usage(principal.as_deref()).await?;
+                let usage = invocation.read_client()?.list_usage(principal.as_deref()).await?;
                 output.list(&usage, |it| safe(&it.principal), |look| usage_table(look, &usage))
             }
             QuotaCommand::Set { principal, rate } => {
                 let none = || Failure::Usage("a quota needs a limit, such as --requests-per-second 100".to_owned());
-                let quota = session
+                let quota = invocation
                     .client()?
                     .set_quota(&Quota { principal: principal.clone(), rate: rate.rate().ok_or_else(none)? })
                     .await?;
                 output.named(principal, &quota, |look| table(look, std::slice::from_ref(&quota)))
             }
             QuotaCommand::Remove { principal } => {
-                let client = session.client()?;
+                let client = invocation.client()?;
                 let quota = client.list_quotas().await?.into_iter().find(|quota| quota.principal == *principal);
                 let quota = quota.ok_or_else(|| Failure::NotFound(format!("{principal} has no quota")))?;
                 client.set_quota(&Quota { principal: principal.clone(), rate: Rate::default() }).await?;

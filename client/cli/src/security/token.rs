@@ -6,7 +6,7 @@ use tidegate_client::security::{CreatedToken, NamePattern, NewToken, Operation, 
 use super::quota::{RATE_COLUMNS, RateArguments, rate_fields};
 use super::words::{end_text, lifetime, listed, operation, principal, safe, scope_text};
 use crate::failure::Failure;
-use crate::session::Session;
+use crate::invocation::Invocation;
 use crate::syntax::time::shown;
 use crate::terminal::output::{Field, Look, Output, styled_table};
 
@@ -103,20 +103,20 @@ impl TokenArguments {
     }
 }
 
-pub(crate) fn run(command: &TokenCommand, session: &Session) -> Result<(), Failure> {
-    let output = &session.output;
-    session.block_on(session.watched(async {
+pub(crate) fn run(command: &TokenCommand, invocation: &Invocation) -> Result<(), Failure> {
+    let output = &invocation.output;
+    invocation.block_on(invocation.watched(async {
         match command {
             TokenCommand::Create(arguments) => {
-                show_created(&session.client()?.create_token(&arguments.settings()?).await?, output)
+                show_created(&invocation.client()?.create_token(&arguments.settings()?).await?, output)
             }
             TokenCommand::List { principal } => {
-                let mut tokens = session.read_client()?.list_tokens(principal.as_deref()).await?;
+                let mut tokens = invocation.read_client()?.list_tokens(principal.as_deref()).await?;
                 tokens.sort_by_key(|token| token.created_at);
                 output.list(&tokens, |token| safe(&token.id), |look| table(look, &tokens))
             }
             TokenCommand::Revoke { id } => {
-                session.client()?.revoke_token(id).await?;
+                invocation.client()?.revoke_token(id).await?;
                 output.change(&json!({"id": id, "revoked": true}), &format!("token {id} is revoked"))
             }
         }

@@ -8,7 +8,7 @@ use super::token::{TokenArguments, show_created};
 use super::words::{listed, safe};
 use super::{acl, prompt, token};
 use crate::failure::Failure;
-use crate::session::Session;
+use crate::invocation::Invocation;
 use crate::syntax::time::shown;
 use crate::terminal::output::{Field, Look, styled_table};
 
@@ -79,63 +79,63 @@ pub(crate) enum UserCommand {
     },
 }
 
-pub(crate) fn run(command: &UserCommand, session: &Session) -> Result<(), Failure> {
-    let output = &session.output;
-    session.block_on(async {
-        let client = session.client()?;
+pub(crate) fn run(command: &UserCommand, invocation: &Invocation) -> Result<(), Failure> {
+    let output = &invocation.output;
+    invocation.block_on(async {
+        let client = invocation.client()?;
         match command {
             UserCommand::Create { user, with_password, groups } => {
-                match session.watched(client.describe_user(user)).await {
+                match invocation.watched(client.describe_user(user)).await {
                     Ok(_) => return Err(Failure::Local(format!("user {user} exists already"))),
                     Err(error) if error.problem().is_some_and(|problem| problem.code == "user-not-found") => {}
                     Err(error) => return Err(error.into()),
                 }
                 let password = if *with_password { Some(prompt::new_password().await?) } else { None };
-                let (created, _) = session
+                let (created, _) = invocation
                     .watched(client.put_user(user, &UserChange { password, groups: Some(groups.clone()) }))
                     .await?;
                 output.change(&created, &format!("user {user} is created"))
             }
             UserCommand::List => {
-                let users = session.watched(session.read_client()?.list_users()).await?;
+                let users = invocation.watched(invocation.read_client()?.list_users()).await?;
                 output.list(&users, |user| safe(&user.name), |look| table(look, &users))
             }
             UserCommand::FailedLogins => {
-                let failed = session.watched(session.read_client()?.list_failed_logins()).await?;
+                let failed = invocation.watched(invocation.read_client()?.list_failed_logins()).await?;
                 output.list(&failed, |entry| safe(&entry.address), |look| failures_table(look, &failed))
             }
             UserCommand::Describe { user } => {
-                let details = session.watched(Details::of(&session.read_client()?, user)).await?;
+                let details = invocation.watched(Details::of(&invocation.read_client()?, user)).await?;
                 output.named(user, &details, |look| details.text(look))
             }
             UserCommand::Passwd { user } => {
                 // A change of an unknown user would create it.
-                session.watched(client.describe_user(user)).await?;
+                invocation.watched(client.describe_user(user)).await?;
                 let change = UserChange { password: Some(prompt::new_password().await?), groups: None };
                 output.change(
-                    &session.watched(client.put_user(user, &change)).await?.0,
+                    &invocation.watched(client.put_user(user, &change)).await?.0,
                     &format!("the password of {user} is set"),
                 )
             }
             UserCommand::Groups { user, groups, .. } => {
-                session.watched(client.describe_user(user)).await?;
-                let (changed, _) = session
+                invocation.watched(client.describe_user(user)).await?;
+                let (changed, _) = invocation
                     .watched(client.put_user(user, &UserChange { password: None, groups: Some(groups.clone()) }))
                     .await?;
                 output.change(&changed, &format!("groups of {user}: {}", listed(&changed.groups)))
             }
             UserCommand::Key { user, settings } => {
-                show_created(&session.watched(client.create_key(user, &settings.settings()?)).await?, output)
+                show_created(&invocation.watched(client.create_key(user, &settings.settings()?)).await?, output)
             }
             UserCommand::Delete { user, yes } => {
-                let found = session.watched(client.describe_user(user)).await?;
+                let found = invocation.watched(client.describe_user(user)).await?;
                 if !yes {
                     let plan = format!(
                         "user {user} would be deleted with its tokens, API keys, ACLs and quota; confirm with --yes"
                     );
                     return Err(Failure::Unconfirmed(plan));
                 }
-                session.watched(client.delete_user(user)).await?;
+                invocation.watched(client.delete_user(user)).await?;
                 output.change(&found, &format!("user {user} is deleted"))
             }
         }

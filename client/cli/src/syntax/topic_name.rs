@@ -7,7 +7,7 @@ use clap_complete::{ArgValueCompleter, CompletionCandidate};
 use tidegate_types::name::NameError;
 
 use crate::completion::candidates;
-use crate::session::Session;
+use crate::invocation::Invocation;
 
 /// A completion without an answer from the node by then is empty.
 const TIMEOUT: Duration = Duration::from_millis(500);
@@ -39,8 +39,9 @@ pub(crate) fn complete(current: &OsStr) -> Vec<CompletionCandidate> {
         .filter(|(at, _)| *at != index)
         .map(|(_, word)| word.as_os_str())
         .collect();
-    let session = Session::of_words(&words, TIMEOUT);
-    let topics = session.client().and_then(|client| session.block_on(async { Ok(client.list_topics(prefix).await?) }));
+    let invocation = Invocation::of_words(&words, TIMEOUT);
+    let topics =
+        invocation.client().and_then(|client| invocation.block_on(async { Ok(client.list_topics(prefix).await?) }));
     let names = topics.unwrap_or_default().into_iter().map(|topic| topic.name);
     candidates(names.filter(|name| !others.contains(&OsStr::new(name))), current)
 }

@@ -14,7 +14,7 @@ pub(crate) use list::configs_text;
 pub(crate) use plan::cluster as cluster_plan;
 
 use crate::failure::Failure;
-use crate::session::Session;
+use crate::invocation::Invocation;
 
 /// The subcommands of `topic`.
 #[derive(Debug, clap::Subcommand)]
@@ -65,10 +65,10 @@ pub(crate) enum PartitionsCommand {
     Add(change::PartitionsAddArguments),
 }
 
-pub(crate) fn run(command: &TopicCommand, session: &Session) -> Result<(), Failure> {
-    let output = &session.output;
-    session.block_on(session.watched(async {
-        let client = &if is_read_only(command) { session.read_client()? } else { session.client()? };
+pub(crate) fn run(command: &TopicCommand, invocation: &Invocation) -> Result<(), Failure> {
+    let output = &invocation.output;
+    invocation.block_on(invocation.watched(async {
+        let client = &if is_read_only(command) { invocation.read_client()? } else { invocation.client()? };
         match command {
             TopicCommand::List(arguments) => list::list(client, arguments, output).await,
             TopicCommand::Create(arguments) => change::create(client, arguments, output).await,

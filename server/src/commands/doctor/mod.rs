@@ -7,7 +7,7 @@ mod node;
 use std::path::PathBuf;
 
 use tidegate_cli::terminal::output::{CellColor, Field, Look, Output, styled_table};
-use tidegate_cli::{Failure, Session};
+use tidegate_cli::{Failure, Invocation};
 
 use super::config::load_file;
 use check::{Check, Verdict};
@@ -25,10 +25,10 @@ pub(crate) struct DoctorArguments {
     config: Option<PathBuf>,
 }
 
-pub(super) fn run(arguments: &DoctorArguments, session: &Session) -> Result<(), Failure> {
-    let server = session.server()?;
-    let client = session.read_client()?;
-    let mut checks = session.block_on(session.watched(async { Ok(node::checks(&client, &server).await) }))?;
+pub(super) fn run(arguments: &DoctorArguments, invocation: &Invocation) -> Result<(), Failure> {
+    let server = invocation.server()?;
+    let client = invocation.read_client()?;
+    let mut checks = invocation.block_on(invocation.watched(async { Ok(node::checks(&client, &server).await) }))?;
     if let Some(dir) = &arguments.data_dir {
         checks.extend(disk::checks(dir));
     }
@@ -36,7 +36,7 @@ pub(super) fn run(arguments: &DoctorArguments, session: &Session) -> Result<(), 
     if let Some(file) = &arguments.config {
         checks.push(configuration(file));
     }
-    show(&checks, &session.output)
+    show(&checks, &invocation.output)
 }
 
 fn show(checks: &[Check], output: &Output) -> Result<(), Failure> {

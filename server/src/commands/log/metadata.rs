@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use serde_json::json;
 use tidegate_cli::terminal::output::table;
-use tidegate_cli::{Failure, Session};
+use tidegate_cli::{Failure, Invocation};
 use tidegate_cluster::metadata::image::ClusterSecret;
 use tidegate_cluster::metadata::rebuild::{CONFIG, rebuild};
 use tidegate_storage::inspect::{FoundTopic, LostMetadata};
@@ -30,26 +30,26 @@ fn local(error: tidegate_storage::Error) -> Failure {
 }
 
 /// Lists the found topics, and restores the metadata if `yes`.
-pub(super) fn run(path: &Path, yes: bool, session: &Session) -> Result<(), Failure> {
+pub(super) fn run(path: &Path, yes: bool, invocation: &Invocation) -> Result<(), Failure> {
     keep_files_private();
     let lost = LostMetadata::look(Arc::new(RealIo), path).map_err(failure)?;
     let topics = lost.topics().to_vec();
     if !yes {
-        show(&topics, false, session)?;
+        show(&topics, false, invocation)?;
         return Err(Failure::Unconfirmed("nothing was changed; confirm with --yes".to_owned()));
     }
     let kv = KvStore::open(&lost.begin().map_err(local)?, lost.identity().node_id, Uuid::new_v4()).map_err(local)?;
     let mut secret = [0; 32];
     getrandom::fill(&mut secret).map_err(|error| Failure::Local(format!("no random bytes: {error}")))?;
-    session.block_on(async {
+    invocation.block_on(async {
         let made = Box::pin(rebuild(&lost, kv, ClusterSecret::new(secret), SystemClock::new().wall())).await;
         made.map_err(|error| Failure::Local(format!("{error}\n  nothing was changed")))
     })?;
     lost.finish().map_err(local)?;
-    show(&topics, true, session)
+    show(&topics, true, invocation)
 }
 
-fn show(topics: &[FoundTopic], is_done: bool, session: &Session) -> Result<(), Failure> {
+fn show(topics: &[FoundTopic], is_done: bool, invocation: &Invocation) -> Result<(), Failure> {
     let entry = |topic: &FoundTopic| {
         json!({
             "name": topic.name, "topic_id": topic.id, "partitions": topic.partitions, "missing_partitions": topic.missing,
@@ -57,7 +57,7 @@ fn show(topics: &[FoundTopic], is_done: bool, session: &Session) -> Result<(), F
         })
     };
     let entries: Vec<_> = topics.iter().map(entry).collect();
-    session.output.list(
+    invocation.output.list(
         &entries,
         |entry| entry["name"].as_str().unwrap_or_default().to_owned(),
         |_| {

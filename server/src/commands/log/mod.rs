@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::ValueHint;
 use tidegate_cli::terminal::output::Output;
-use tidegate_cli::{Failure, Session};
+use tidegate_cli::{Failure, Invocation};
 use tidegate_storage::io::{Io, RealIo};
 
 mod dump;
@@ -69,8 +69,8 @@ pub(crate) enum LogCommand {
     },
 }
 
-pub(super) fn run(command: &LogCommand, session: &Session) -> Result<(), Failure> {
-    let output = &session.output;
+pub(super) fn run(command: &LogCommand, invocation: &Invocation) -> Result<(), Failure> {
+    let output = &invocation.output;
     // A check of the journal opens a segment of each partition at once.
     crate::open_files::raise();
     match command {
@@ -81,8 +81,8 @@ pub(super) fn run(command: &LogCommand, session: &Session) -> Result<(), Failure
         LogCommand::Verify { path } => {
             verify::run(path, warn_if_held(path, output), output).and_then(|()| check_metadata(path))
         }
-        LogCommand::Repair { path, metadata: true, yes, .. } => metadata::run(path, *yes, session),
-        LogCommand::Repair { path, quorum: true, yes, .. } => quorum::run(path, *yes, session),
+        LogCommand::Repair { path, metadata: true, yes, .. } => metadata::run(path, *yes, invocation),
+        LogCommand::Repair { path, quorum: true, yes, .. } => quorum::run(path, *yes, invocation),
         LogCommand::Repair { path, cut, yes, .. } => {
             repair::run(path, *cut, *yes, output).and_then(|()| check_metadata(path))
         }

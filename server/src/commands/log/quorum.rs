@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use serde_json::json;
-use tidegate_cli::{Failure, Session};
+use tidegate_cli::{Failure, Invocation};
 use tidegate_cluster::metadata::quorum::QuorumError;
 use tidegate_cluster::metadata::quorum::sole_voter::Plan;
 use tidegate_storage::inspect::open_metadata;
@@ -22,7 +22,7 @@ const NEXT_STEPS: &str = "Do this on one node only: the one with the highest met
     2. Start all nodes, and run `tidegate cluster replace NODE` for each of the others.";
 
 /// Shows what may be missing, and changes the store if `yes`.
-pub(super) fn run(path: &Path, yes: bool, session: &Session) -> Result<(), Failure> {
+pub(super) fn run(path: &Path, yes: bool, invocation: &Invocation) -> Result<(), Failure> {
     keep_files_private();
     let (mut kv, _lock) = open_metadata(&RealIo, path).map_err(failure)?;
     let plan = Plan::read(&kv).map_err(refusal)?;
@@ -34,7 +34,7 @@ pub(super) fn run(path: &Path, yes: bool, session: &Session) -> Result<(), Failu
         "node_id": plan.node_id, "other_nodes": plan.others, "metadata_version": plan.metadata_version, "partitions_in_sync": plan.in_sync,
         "partitions_behind": plan.behind, "partitions_absent": plan.absent, "applied": yes,
     });
-    session.output.named(&plan.node_id.to_string(), &result, |_| text(&plan, yes))?;
+    invocation.output.named(&plan.node_id.to_string(), &result, |_| text(&plan, yes))?;
     if yes { Ok(()) } else { Err(Failure::Unconfirmed("nothing was changed; confirm with --yes".to_owned())) }
 }
 

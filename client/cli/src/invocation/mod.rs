@@ -89,7 +89,7 @@ fn variable(name: &str) -> Option<String> {
 
 /// What a command works with.
 #[derive(Debug)]
-pub struct Session {
+pub struct Invocation {
     /// Where results and messages go.
     pub output: Output,
     target: ServerChoice,
@@ -106,7 +106,7 @@ pub struct Server {
     pub origin: String,
 }
 
-impl Session {
+impl Invocation {
     pub(crate) fn new(output: Output, target: ServerChoice, given: GivenAccess, timeout: Option<Duration>) -> Self {
         Self { output, target, given, timeout }
     }
@@ -182,7 +182,7 @@ impl Session {
         }
     }
 
-    /// The session of an unfinished command line, for its completion.
+    /// The invocation of an unfinished command line, for its completion.
     pub(crate) fn of_words(words: &[OsString], timeout: Duration) -> Self {
         let words: Vec<&str> = words.iter().filter_map(|word| word.to_str()).collect();
         let value = |flag: &str| {
@@ -225,7 +225,7 @@ impl Session {
     /// Returns a client for calls that only read metadata. Without `--timeout` they end after 10 s.
     ///
     /// # Errors
-    /// As [`Session::server`], or if the URL is invalid.
+    /// As [`Invocation::server`], or if the URL is invalid.
     pub fn read_client(&self) -> Result<Client, Failure> {
         self.client_within(self.timeout.or(Some(READ_TIMEOUT)))
     }
@@ -239,7 +239,7 @@ impl Session {
         Ok(builder.build()?)
     }
 
-    /// Returns a client with another access than the session's. Without `--timeout` its calls end after 10 s.
+    /// Returns a client with another access than the invocation's. Without `--timeout` its calls end after 10 s.
     pub(crate) fn client_with(&self, url: &str, access: &Access) -> Result<Client, Failure> {
         Ok(access.apply(Client::builder(url))?.timeout(self.timeout.unwrap_or(READ_TIMEOUT)).build()?)
     }
@@ -264,7 +264,7 @@ impl Session {
         }
     }
 
-    /// Runs `work` until it ends or Ctrl-C cancels it. Work that has to clean up uses [`Session::block_on_to_end`].
+    /// Runs `work` until it ends or Ctrl-C cancels it. Work that has to clean up uses [`Invocation::block_on_to_end`].
     ///
     /// # Errors
     /// Those of `work`, and [`Failure::Interrupted`].
