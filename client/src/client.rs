@@ -91,7 +91,7 @@ impl ClientBuilder {
     #[must_use]
     pub fn certificate(mut self, chain: impl Into<Vec<u8>>, key: impl AsRef<[u8]>) -> Self {
         let key = String::from_utf8_lossy(key.as_ref()).into_owned().into();
-        self.certificates.own = Some(OwnCertificate { chain: chain.into(), key });
+        self.certificates.own = Some(tls::OwnCertificate { chain: chain.into(), key });
         self
     }
 

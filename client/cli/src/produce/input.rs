@@ -5,7 +5,7 @@ use tidegate_client::{NewRecord, TopicDescription};
 use super::arguments::Plan;
 use crate::failure::Failure;
 use crate::record::feed::{self, Chunk, Chunks};
-use crate::record::input::Bound;
+use crate::record::input::{Bound, Numbered};
 use crate::record::split::InputError;
 
 pub(super) enum Input {
@@ -34,9 +34,9 @@ impl Input {
     pub(super) async fn next(&mut self) -> Option<Result<Chunk, InputError>> {
         match self {
             Self::Chunks(chunks) => chunks.recv().await,
-            Self::Only(record) => {
-                record.take().map(|record| Ok(Chunk { records: vec![(1, *record)], bytes: 0, line_feeds: 1 }))
-            }
+            Self::Only(record) => record.take().map(|record| {
+                Ok(Chunk { records: vec![Numbered { line: 1, record: *record }], bytes: 0, line_feeds: 1 })
+            }),
         }
     }
 }

@@ -155,7 +155,7 @@ impl<'s> Transfer<'s> {
         let producer = self.sender.producer.clone();
         let topic = self.sender.topic.clone();
         let partition_count = self.sender.partition_count;
-        for (line, record) in records {
+        for Numbered { line, record } in records {
             self.unsent_line = Some(line);
             if let Some(partition) = record.partition.filter(|partition| *partition >= partition_count) {
                 let last = partition_count - 1;

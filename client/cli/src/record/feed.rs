@@ -157,7 +157,7 @@ mod tests {
         for (number, text) in [(1, "a"), (2, "b")] {
             writeln!(writer, "{text}").unwrap();
             let chunk = chunks.blocking_recv().unwrap().unwrap();
-            assert_eq!((chunk.records.len(), chunk.records[0].0, chunk.bytes, chunk.line_feeds), (1, number, 2, 1));
+            assert_eq!((chunk.records.len(), chunk.records[0].line, chunk.bytes, chunk.line_feeds), (1, number, 2, 1));
         }
         drop(writer);
         assert!(chunks.blocking_recv().is_none());

@@ -91,7 +91,11 @@ impl Bound {
 }
 
 /// The line at which a record begins, counted from 1, and the record.
-pub(crate) type Numbered = (u64, NewRecord);
+#[derive(Debug)]
+pub(crate) struct Numbered {
+    pub(crate) line: u64,
+    pub(crate) record: NewRecord,
+}
 
 impl InputFormat {
     /// Whether records are identified by their lines, and reading can start at any line.
@@ -140,7 +144,11 @@ fn read_records(
     mut take: impl FnMut(Numbered) -> ControlFlow<()>,
 ) -> Result<(), InputError> {
     let mut take = |line: u64, record: NewRecord| {
-        if line < from_line { ControlFlow::Continue(()) } else { take((line, additions.apply(record))) }
+        if line < from_line {
+            ControlFlow::Continue(())
+        } else {
+            take(Numbered { line, record: additions.apply(record) })
+        }
     };
     match form {
         InputFormat::Lines => {
@@ -206,16 +214,16 @@ fn read_records(
 mod tests {
     use super::*;
 
-    fn records(input: &str, form: &InputFormat, additions: &Additions) -> Result<Vec<Numbered>, InputError> {
+    fn records(input: &str, form: &InputFormat, additions: &Additions) -> Result<Vec<(u64, NewRecord)>, InputError> {
         let mut all = Vec::new();
         let taken = read(input.as_bytes(), form, additions, Bound::of_batches(100), 1, |numbered| {
-            all.push(numbered);
+            all.push((numbered.line, numbered.record));
             ControlFlow::Continue(())
         });
         taken.map(|()| all)
     }
 
-    fn plain(input: &str, form: &InputFormat) -> Vec<Numbered> {
+    fn plain(input: &str, form: &InputFormat) -> Vec<(u64, NewRecord)> {
         records(input, form, &Additions::default()).unwrap()
     }
 
@@ -345,7 +353,7 @@ mod tests {
                     Bound::of_batches(100),
                     from_line,
                     |numbered| {
-                        found.push(numbered);
+                        found.push((numbered.line, numbered.record));
                         ControlFlow::Continue(())
                     },
                 );
