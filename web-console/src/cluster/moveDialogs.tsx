@@ -3,7 +3,17 @@
 import { Alert, Checkbox, Group, NativeSelect, Text, TextInput } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
 import { type ReactNode, useState } from 'react';
-import { call, createReassignment, isProblem, ONCE, type PartitionDetail, planReassignment, type ProposedMove, type TopicDetail, useChange } from '../api';
+import {
+  call,
+  createReassignment,
+  isProblem,
+  ONCE,
+  type PartitionDetail,
+  planReassignment,
+  type ProposedMove,
+  type TopicDetail,
+  useChange,
+} from '../api';
 import { bytes, parseSize } from '../lib/format';
 import { t } from '../lib/text';
 import { toInteger, useDialog } from '../lib/url';
