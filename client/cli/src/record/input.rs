@@ -135,6 +135,13 @@ pub(crate) fn read(
     }
 }
 
+/// Parses the JSON object of a record that begins at `line`.
+fn parse_object(line: u64, json: &[u8]) -> Result<NewRecord, InputError> {
+    let at_line = |reason| InputError::new(line, reason);
+    let text = std::str::from_utf8(json).map_err(|_| at_line("it is not UTF-8".to_owned()))?;
+    object::from_json(text).map_err(at_line)
+}
+
 fn read_records(
     input: impl BufRead,
     form: &InputFormat,
@@ -155,12 +162,10 @@ fn read_records(
             each_line(input, bound.plain, from_line, |line, piece| Ok(take(line, NewRecord::new(plain_value(piece)))))
         }
         InputFormat::Objects => each_line(input, bound.escaped, from_line, |line, piece| {
-            let at_line = |reason| InputError::new(line, reason);
             if piece.trim_ascii().is_empty() {
                 return Ok(ControlFlow::Continue(()));
             }
-            let text = std::str::from_utf8(piece).map_err(|_| at_line("it is not UTF-8".to_owned()))?;
-            Ok(take(line, object::from_json(text).map_err(at_line)?))
+            Ok(take(line, parse_object(line, piece)?))
         }),
         InputFormat::JsonValues(mapping) => each_value(input, bound.plain, from_line, |line, value| {
             Ok(take(line, row::from_json(value, mapping).map_err(|reason| InputError::new(line, reason))?))
@@ -183,9 +188,7 @@ fn read_records(
                 if line < from_line {
                     continue;
                 }
-                let at_line = |reason| InputError::new(line, reason);
-                let text = std::str::from_utf8(&element).map_err(|_| at_line("it is not UTF-8".to_owned()))?;
-                if take(line, object::from_json(text).map_err(at_line)?).is_break() {
+                if take(line, parse_object(line, &element)?).is_break() {
                     break;
                 }
             }
