@@ -23,11 +23,14 @@
 //! | [`producer_id`] | producer ids, epochs and sequences |
 //! | [`topic_config`], [`cluster_config`] | configs of topics, and their defaults in the cluster |
 //! | [`amount`] | config values with readable units |
+//! | [`acl`] | operations and the other terms of ACLs |
 //! | [`error_code`] | the error codes |
 //! | [`limits`] | all limits |
 //! | [`metric`] | all metrics |
+//! | [`json_pointer`] | escaping names in JSON pointers |
 //! | [`suggest`] | "did you mean" |
 
+pub mod acl;
 pub mod amount;
 pub mod batch;
 pub mod cluster_config;
@@ -35,6 +38,7 @@ pub mod compression;
 pub mod error_code;
 pub mod group;
 pub mod id;
+pub mod json_pointer;
 pub mod limits;
 pub mod metric;
 pub mod name;

@@ -11,10 +11,10 @@ use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::ArgValueCompleter;
 use tidegate_client::Secret;
 
+use crate::invocation::access::Access;
+use crate::invocation::contexts_file;
+use crate::invocation::{GivenAccess, Invocation, Named, ServerChoice};
 use crate::security::{acl, login, producer, quota, token, user};
-use crate::session::access::Access;
-use crate::session::contexts;
-use crate::session::{GivenAccess, Named, Session, Target};
 use crate::syntax::time::parse_positive_duration;
 use crate::terminal::output::{Format, Output};
 use crate::{backup, bench, cluster, completion, consume, context, find, group, manual, node, produce, tail, topic};
@@ -91,7 +91,7 @@ struct Common {
     server: Option<String>,
     /// Use the server of this context (see `tidegate context`)
     #[arg(long, env = "TIDEGATE_CONTEXT", hide_env_values = true, global = true, value_name = "NAME",
-        add = ArgValueCompleter::new(contexts::complete))]
+        add = ArgValueCompleter::new(contexts_file::complete))]
     context: Option<String>,
     /// Token to send with each request; @FILE reads it from a file, @- from standard input
     #[arg(long, env = "TIDEGATE_TOKEN", hide_env_values = true, global = true, value_name = "TOKEN")]
@@ -241,7 +241,7 @@ pub fn program<L: Subcommand>() -> clap::Command {
 }
 
 /// Parses the arguments, of which the first is the program's name.
-pub(crate) fn parse<L: Subcommand>(arguments: &[OsString]) -> Result<(Session, Command<L>), clap::Error> {
+pub(crate) fn parse<L: Subcommand>(arguments: &[OsString]) -> Result<(Invocation, Command<L>), clap::Error> {
     let mut program = without_empty_variables(program::<L>());
     if !wants_colour(arguments.iter().any(|a| a == "--no-color")) {
         program = program.color(clap::ColorChoice::Never);
@@ -254,7 +254,7 @@ pub(crate) fn parse<L: Subcommand>(arguments: &[OsString]) -> Result<(Session, C
         .map_err(|reason| program.error(clap::error::ErrorKind::ValueValidation, reason))?;
     let is_chosen = matches.value_source("output") != Some(ValueSource::DefaultValue);
     let output = Output::new(common.output, common.quiet, wants_colour(common.no_color)).chosen(is_chosen);
-    Ok((Session::new(output, target, given, common.timeout), command))
+    Ok((Invocation::new(output, target, given, common.timeout), command))
 }
 
 /// Ignores variables that are set but empty, as shells do for `X= command`.
@@ -266,24 +266,24 @@ fn without_empty_variables(command: clap::Command) -> clap::Command {
 }
 
 /// Flags win over the environment. Within each, a server wins over a context. Two flags contradict each other.
-fn target(common: &Common, matches: &ArgMatches) -> Result<Target, &'static str> {
+fn target(common: &Common, matches: &ArgMatches) -> Result<ServerChoice, &'static str> {
     let by_flag = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
     match (common.server.clone(), common.context.clone()) {
         (Some(_), Some(_)) if by_flag("server") && by_flag("context") => {
             Err("--server and --context cannot be used together")
         }
-        (_, Some(context)) if by_flag("context") => Ok(Target::Context(Named::by("--context", context))),
+        (_, Some(context)) if by_flag("context") => Ok(ServerChoice::Context(Named::by("--context", context))),
         (Some(url), _) => {
-            Ok(Target::Server(Named::by(if by_flag("server") { "--server" } else { "TIDEGATE_SERVER" }, url)))
+            Ok(ServerChoice::Server(Named::by(if by_flag("server") { "--server" } else { "TIDEGATE_SERVER" }, url)))
         }
-        (None, Some(context)) => Ok(Target::Context(Named::by("TIDEGATE_CONTEXT", context))),
-        (None, None) => Ok(Target::Default),
+        (None, Some(context)) => Ok(ServerChoice::Context(Named::by("TIDEGATE_CONTEXT", context))),
+        (None, None) => Ok(ServerChoice::Default),
     }
 }
 
 /// Reads the headers and certificates that flags and variables name. Variables count only for the server that the
 /// environment names, if it names one.
-fn given_access(common: &Common, matches: &ArgMatches, target: &Target) -> Result<GivenAccess, String> {
+fn given_access(common: &Common, matches: &ArgMatches, target: &ServerChoice) -> Result<GivenAccess, String> {
     let by_flag = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
     let access = |headers: &[String], counts: &dyn Fn(&str) -> bool| {
         let token = common.token.as_ref().filter(|_| counts("token")).map(Secret::expose);

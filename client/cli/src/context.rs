@@ -1,13 +1,13 @@
-//! `context …`: gives names to servers, so that commands need no addresses.
+//! `context …`: gives names to servers, so that commands need no addresses. [`contexts_file`] stores them.
 
 use clap_complete::ArgValueCompleter;
 use serde_json::{Value, json};
 use tidegate_client::Client;
 
 use crate::failure::Failure;
-use crate::session::Session;
-use crate::session::access::Access;
-use crate::session::contexts::{self, Contexts, Destination};
+use crate::invocation::Invocation;
+use crate::invocation::access::Access;
+use crate::invocation::contexts_file::{self, Contexts, Destination};
 use crate::terminal::output::{Output, styled_table};
 
 /// The subcommands of `context`.
@@ -20,7 +20,7 @@ pub(crate) enum ContextCommand {
     #[command(after_help = "Examples:\n  tidegate context use staging")]
     Use {
         /// The context's name
-        #[arg(add = ArgValueCompleter::new(contexts::complete))]
+        #[arg(add = ArgValueCompleter::new(contexts_file::complete))]
         name: String,
     },
     /// Add a context or replace it. It also keeps --token, --http-header, --ca and --cert. The first one becomes the
@@ -45,7 +45,7 @@ pub(crate) enum ContextCommand {
     #[command(after_help = "Examples:\n  tidegate context rm staging\n  tidegate context rm staging production")]
     Rm {
         /// The contexts' names
-        #[arg(required = true, add = ArgValueCompleter::new(contexts::complete))]
+        #[arg(required = true, add = ArgValueCompleter::new(contexts_file::complete))]
         names: Vec<String>,
     },
     /// Show the server that commands use, and which setting chose it
@@ -62,12 +62,12 @@ fn name(text: &str) -> Result<String, String> {
     }
 }
 
-pub(crate) fn run(command: &ContextCommand, session: &Session) -> Result<(), Failure> {
-    let output = &session.output;
+pub(crate) fn run(command: &ContextCommand, invocation: &Invocation) -> Result<(), Failure> {
+    let output = &invocation.output;
     match command {
         ContextCommand::List => list(output),
         ContextCommand::Current => {
-            let server = session.server()?;
+            let server = invocation.server()?;
             output.result(&json!({"server": server.url, "source": server.origin}), |_| {
                 format!("{} ({})", server.url, server.origin)
             })
@@ -81,11 +81,11 @@ pub(crate) fn run(command: &ContextCommand, session: &Session) -> Result<(), Fai
         ContextCommand::Add { name, url, headers, use_it } => {
             let server = match url {
                 Some(url) => url.clone(),
-                None => session
+                None => invocation
                     .named_server()
                     .ok_or_else(|| Failure::Usage(format!("context '{name}' needs the URL of a server")))?,
             };
-            let access = Access::new(headers, None, None).map_err(Failure::Usage)?.and(session.flags());
+            let access = Access::new(headers, None, None).map_err(Failure::Usage)?.and(invocation.flags());
             access.apply(Client::builder(&server))?.build()?;
             let mut contexts = Contexts::read()?;
             contexts.insert(name, Destination { server, access });

@@ -5,8 +5,10 @@
 //! # use tidegate_client::{Client, NewRecord, ProducerError};
 //! # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
 //! let producer = client.producer().build()?;
-//! let delivery = producer.send("hello", NewRecord::text("world").key("greeting")).await?; // waits for space in the buffer
-//! let position = delivery.await?;                                                         // waits for the acknowledgement
+//! // Waits for space in the buffer.
+//! let delivery = producer.send("hello", NewRecord::text("world").key("greeting")).await?;
+//! // Waits for the acknowledgement.
+//! let position = delivery.await?;
 //! println!("at {} of partition {}", position.offset, position.partition);
 //! producer.close().await?;
 //! # Ok(())
@@ -38,13 +40,13 @@
 //! | module | subject |
 //! |---|---|
 //! | `config` | the configuration and its builder |
-//! | `accumulator`, `batch_results` | which batches are sent, and what happens after a response; pure, the time is an argument |
-//! | `partition_queue`, `in_flight` | the batches of one partition |
+//! | `accumulator`, `batch_results` | which batches are sent, and what follows a response; no I/O and no clock |
+//! | `partition_queue` | the batches of one partition |
 //! | `sequence`, `producer_id` | producer ids, epochs and sequences |
 //! | `batch` | one batch: its records, and its encoded bytes |
 //! | `intake` | accepting records |
 //! | `driver` | the task that sends requests |
-//! | `shared`, `state` | what clones and the task have in common |
+//! | `shared` | what clones and the task have in common |
 //! | `delivery`, `error`, `metrics` | results for callers |
 
 mod accumulator;
@@ -54,7 +56,6 @@ mod config;
 mod delivery;
 mod driver;
 mod error;
-mod in_flight;
 mod intake;
 mod metrics;
 #[cfg(test)]
@@ -63,7 +64,6 @@ mod partition_queue;
 mod producer_id;
 mod sequence;
 mod shared;
-mod state;
 #[cfg(test)]
 mod tests;
 
@@ -79,8 +79,7 @@ pub use delivery::Delivery;
 pub use error::ProducerError;
 pub use metrics::ProducerMetrics;
 
-use shared::Shared;
-use state::State;
+use shared::{Shared, State};
 
 use crate::client::Client;
 use crate::error::Error;

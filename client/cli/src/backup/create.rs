@@ -15,14 +15,14 @@ use tidegate_types::{Clock, ErrorCode};
 use super::accounts::{self, AccountOptions};
 use super::download::{Download, offsets};
 use super::folder::Folder;
-use super::manifest::{Access, Backup, GroupOffsets, PartitionBackup, TopicBackup, partition_name};
+use super::manifest::{Backup, GroupOffsets, Openness, PartitionBackup, TopicBackup, partition_name};
 use super::retry::{RetryLimit, unless};
 use super::seal::Key;
 use super::selection::{brokers, matching};
 use super::{groups, history};
 use crate::failure::Failure;
+use crate::invocation::Invocation;
 use crate::record::progress::Progress;
-use crate::session::Session;
 use crate::terminal::output::{Field, Output, styled_table};
 
 /// The result for one topic.
@@ -60,16 +60,16 @@ struct Run<'r> {
 
 /// Backs up the topics that match `patterns`, or all, into the folder `path`.
 pub(super) async fn run(
-    session: &Session,
+    invocation: &Invocation,
     path: &Path,
     patterns: &[String],
     options: &AccountOptions,
 ) -> Result<(), Failure> {
     let key = options.key()?;
-    let client = &session.client()?;
-    let output = &session.output;
-    let retry = RetryLimit::new(session);
-    let cluster = session.watched(client.describe_cluster()).await?;
+    let client = &invocation.client()?;
+    let output = &invocation.output;
+    let retry = RetryLimit::new(invocation);
+    let cluster = invocation.watched(client.describe_cluster()).await?;
 
     let started_at = now();
     let groups = groups::read(client, retry).await;
@@ -95,18 +95,7 @@ pub(super) async fn run(
         default_replicas: brokers(&cluster).min(3),
         failures: Vec::new(),
     };
-    match groups {
-        Ok(groups) => {
-            if !groups.without_offsets.is_empty() {
-                run.leave_out(format!(
-                    "the groups without offsets: {}",
-                    Vec::from_iter(groups.without_offsets).join(", ")
-                ));
-            }
-            run.groups = Some(groups.by_topic);
-        }
-        Err(failure) => run.fail("the latest offsets of groups", failure),
-    }
+    run.set_groups(groups);
     let sources = run.sources(&names).await?;
     check_cluster(&run.download.backup, &cluster.cluster_id, &sources, path)?;
     run.download.backup.cluster_id.clone_from(&cluster.cluster_id);
@@ -163,6 +152,22 @@ fn show(copied: &[TopicResult], output: &Output) -> Result<(), Failure> {
 }
 
 impl Run<'_> {
+    /// Keeps the offsets of groups, and reports those that are missing.
+    fn set_groups(&mut self, groups: Result<groups::Groups, Failure>) {
+        match groups {
+            Ok(groups) => {
+                if !groups.without_offsets.is_empty() {
+                    self.leave_out(format!(
+                        "the groups without offsets: {}",
+                        Vec::from_iter(groups.without_offsets).join(", ")
+                    ));
+                }
+                self.groups = Some(groups.by_topic);
+            }
+            Err(failure) => self.fail("the latest offsets of groups", failure),
+        }
+    }
+
     /// Warns of something that is missing. A restore names it again.
     fn leave_out(&mut self, what: String) {
         self.output.warning(&format!("not in the backup: {what}"));
@@ -232,17 +237,17 @@ impl Run<'_> {
         }
 
         let access = if !accounts::is_open(client, retry).await? {
-            Access::Closed
+            Openness::Closed
         } else if retry.call(async || client.list_users().await).await?.is_empty() {
-            Access::Open
+            Openness::Open
         } else {
-            Access::OpenWithAccounts
+            Openness::OpenWithAccounts
         };
-        if access == Access::Closed && !groups::sees_all(client).await {
+        if access == Openness::Closed && !groups::sees_all(client).await {
             self.leave_out("the groups that the caller may not describe".to_owned());
         }
         // Earlier runs may have saved the records of a cluster with accounts.
-        if access != Access::Open || self.download.backup.access.is_none() {
+        if access != Openness::Open || self.download.backup.access.is_none() {
             self.download.backup.access = Some(access);
         }
         Ok(())
@@ -255,7 +260,7 @@ impl Run<'_> {
                 Ok(export) => backup.accounts = Some(accounts::save(&export, key, folder, backup)?),
                 Err(failure) => self.fail("the latest accounts", failure),
             }
-        } else if backup.access != Some(Access::Open) && !options.without_accounts {
+        } else if backup.access != Some(Openness::Open) && !options.without_accounts {
             self.output
                 .warning("not in the backup: the present accounts; give --key-file, or --without-accounts to confirm");
         }

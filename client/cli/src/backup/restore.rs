@@ -15,14 +15,14 @@ use tidegate_types::ErrorCode;
 use super::accounts::{self, AccountOptions};
 use super::folder::Folder;
 use super::groups::OffsetRestore;
-use super::manifest::{Access, Backup, partition_name};
+use super::manifest::{Backup, Openness, partition_name};
 use super::retry::{RetryLimit, unless};
 use super::selection::{brokers, matching};
 use super::upload::{Target, Upload};
 use super::{history, verify};
 use crate::failure::Failure;
+use crate::invocation::Invocation;
 use crate::record::progress::Progress;
-use crate::session::Session;
 use crate::terminal::output::{Field, Output, styled_table};
 
 const NEVER_SAVED: &str =
@@ -78,13 +78,13 @@ struct Run<'r> {
 
 /// Restores the topics that match `patterns`, or all. With `new_name`, a single topic gets that name.
 pub(super) async fn run(
-    session: &Session,
+    invocation: &Invocation,
     path: &Path,
     patterns: &[String],
     new_name: Option<&str>,
     options: &AccountOptions,
 ) -> Result<(), Failure> {
-    let output = &session.output;
+    let output = &invocation.output;
     let folder = &Folder::existing(path)?;
     let backup = &verify::finished(folder, output)?;
     let names = matching(backup.topics.keys().map(String::as_str), patterns, "in the backup")?;
@@ -93,9 +93,9 @@ pub(super) async fn run(
     }
     let is_whole = patterns.is_empty() && new_name.is_none();
 
-    let client = &session.client()?;
-    let retry = RetryLimit::new(session);
-    let known = session.watched(client.list_topics("")).await?;
+    let client = &invocation.client()?;
+    let retry = RetryLimit::new(invocation);
+    let known = invocation.watched(client.list_topics("")).await?;
     let cluster = unless(&[ErrorCode::Forbidden], retry.call(async || client.describe_cluster().await).await)?;
     let upload = Upload::new(client.clone(), retry, Progress::new(None, !output.is_quiet()));
     let mut run = Run { client, retry, output, folder, backup, cluster, upload };
@@ -157,9 +157,9 @@ impl Run<'_> {
     /// Refuses to give protected records to a node that serves everybody.
     async fn check_access(&self) -> Result<(), Failure> {
         let is_protected = match self.backup.access {
-            Some(Access::Closed) => true,
-            Some(Access::OpenWithAccounts) => !self.is_cluster(&self.backup.cluster_id),
-            Some(Access::Open) | None => false,
+            Some(Openness::Closed) => true,
+            Some(Openness::OpenWithAccounts) => !self.is_cluster(&self.backup.cluster_id),
+            Some(Openness::Open) | None => false,
         };
         if is_protected && accounts::is_open(self.client, self.retry).await? {
             let reason = "the backup is of a cluster with accounts, and this node needs no credentials";
@@ -173,7 +173,7 @@ impl Run<'_> {
     /// The accounts to restore.
     fn chosen_accounts(&self, options: &AccountOptions, is_whole: bool) -> Result<Option<AccountExport>, Failure> {
         let export = options.key()?.map(|key| accounts::open(self.folder, self.backup, &key)).transpose()?;
-        let had_accounts = self.backup.access.is_some_and(|access| access != Access::Open);
+        let had_accounts = self.backup.access.is_some_and(|access| access != Openness::Open);
         let origin = self.backup.accounts.as_ref().map_or(&self.backup.cluster_id, |file| &file.cluster_id);
 
         let reason = match export {

@@ -18,12 +18,12 @@ use super::outage_notice::{Notice, OutageNotice};
 use super::report::End;
 use super::sender::Sender;
 use crate::failure::Failure;
+use crate::invocation::Invocation;
 use crate::record::delivery_report::{DeliveryReport, Position};
 use crate::record::feed::Chunk;
 use crate::record::input::Numbered;
 use crate::record::progress::Progress;
 use crate::record::split::InputError;
-use crate::session::Session;
 use crate::signals::Signals;
 use crate::syntax::time::took;
 
@@ -40,7 +40,17 @@ const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The line at which a record begins, and the result of its delivery.
-type DeliveryResult = (u64, Result<RecordPosition, ProducerError>);
+struct DeliveryResult {
+    line: u64,
+    result: Result<RecordPosition, ProducerError>,
+}
+
+/// The line at which a record begins, and its delivery.
+#[derive(Debug)]
+struct PendingDelivery {
+    line: u64,
+    delivery: Delivery,
+}
 
 /// How the position of each acknowledged record is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,13 +62,13 @@ pub(super) enum PositionFormat {
 }
 
 pub(super) struct Transfer<'s> {
-    session: &'s Session,
+    invocation: &'s Invocation,
     sender: Sender,
     progress: Progress,
     format: PositionFormat,
     deliveries: DeliveryReport,
     /// In line order.
-    pending: VecDeque<(u64, Delivery)>,
+    pending: VecDeque<PendingDelivery>,
     /// The line feeds that were read.
     line_feeds: u64,
     /// The first line on which unsent records can begin; `None` if there are none.
@@ -75,11 +85,11 @@ pub(super) struct Transfer<'s> {
 }
 
 impl<'s> Transfer<'s> {
-    pub(super) fn new(session: &'s Session, sender: Sender, progress: Progress, format: PositionFormat) -> Self {
+    pub(super) fn new(invocation: &'s Invocation, sender: Sender, progress: Progress, format: PositionFormat) -> Self {
         let mut check = tokio::time::interval(CHECK_INTERVAL);
         check.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Self {
-            session,
+            invocation,
             sender,
             progress,
             format,
@@ -145,7 +155,7 @@ impl<'s> Transfer<'s> {
         let producer = self.sender.producer.clone();
         let topic = self.sender.topic.clone();
         let partition_count = self.sender.partition_count;
-        for (line, record) in records {
+        for Numbered { line, record } in records {
             self.unsent_line = Some(line);
             if let Some(partition) = record.partition.filter(|partition| *partition >= partition_count) {
                 let last = partition_count - 1;
@@ -164,7 +174,7 @@ impl<'s> Transfer<'s> {
                 }
             };
             match sent {
-                Ok(delivery) => self.pending.push_back((line, delivery)),
+                Ok(delivery) => self.pending.push_back(PendingDelivery { line, delivery }),
                 Err(error) => return Err(End::NotTaken(line, error)),
             }
         }
@@ -211,7 +221,7 @@ impl<'s> Transfer<'s> {
         }
         match end {
             End::NotTaken(line, error) => {
-                self.record((line, Err(error)));
+                self.record(DeliveryResult { line, result: Err(error) });
                 End::Failed
             }
             End::Complete if self.failed.is_some() => End::Failed,
@@ -237,14 +247,14 @@ impl<'s> Transfer<'s> {
         };
         let is_complete = tokio::time::timeout(ABORT_TIMEOUT, remaining).await.is_ok();
         if !is_complete {
-            self.pending.drain(..).for_each(|(line, _)| self.deliveries.failed(line, SideEffects::Possible));
+            self.pending.drain(..).for_each(|pending| self.deliveries.failed(pending.line, SideEffects::Possible));
         }
     }
 
     /// Counts a delivery, and those behind it that are complete, too.
     fn record(&mut self, delivered: DeliveryResult) {
         let mut next = Some(delivered);
-        while let Some((line, result)) = next {
+        while let Some(DeliveryResult { line, result }) = next {
             match result {
                 Ok(RecordPosition { partition, offset, timestamp }) => {
                     let offset = (offset != RecordPosition::NO_OFFSET).then_some(offset);
@@ -277,7 +287,7 @@ impl<'s> Transfer<'s> {
         if self.positions.is_empty() {
             return;
         }
-        let written = self.session.output.text(&self.positions);
+        let written = self.invocation.output.text(&self.positions);
         self.positions.clear();
         match written {
             Ok(()) => {}
@@ -306,7 +316,7 @@ impl<'s> Transfer<'s> {
     }
 
     fn note(&self, text: &str) {
-        self.progress.aside(|| self.session.output.note(text));
+        self.progress.aside(|| self.invocation.output.note(text));
     }
 }
 
@@ -319,9 +329,9 @@ async fn until(at: Option<Instant>) {
 }
 
 /// Waits for the first pending delivery and removes it. Without one, it waits for ever.
-async fn first(pending: &mut VecDeque<(u64, Delivery)>) -> DeliveryResult {
-    let Some((line, delivery)) = pending.front_mut() else { return std::future::pending().await };
-    let result = (*line, delivery.await);
+async fn first(pending: &mut VecDeque<PendingDelivery>) -> DeliveryResult {
+    let Some(PendingDelivery { line, delivery }) = pending.front_mut() else { return std::future::pending().await };
+    let result = DeliveryResult { line: *line, result: delivery.await };
     pending.pop_front();
     result
 }

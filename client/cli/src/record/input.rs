@@ -91,7 +91,11 @@ impl Bound {
 }
 
 /// The line at which a record begins, counted from 1, and the record.
-pub(crate) type Numbered = (u64, NewRecord);
+#[derive(Debug)]
+pub(crate) struct Numbered {
+    pub(crate) line: u64,
+    pub(crate) record: NewRecord,
+}
 
 impl InputFormat {
     /// Whether records are identified by their lines, and reading can start at any line.
@@ -131,6 +135,13 @@ pub(crate) fn read(
     }
 }
 
+/// Parses the JSON object of a record that begins at `line`.
+fn parse_object(line: u64, json: &[u8]) -> Result<NewRecord, InputError> {
+    let at_line = |reason| InputError::new(line, reason);
+    let text = std::str::from_utf8(json).map_err(|_| at_line("it is not UTF-8".to_owned()))?;
+    object::from_json(text).map_err(at_line)
+}
+
 fn read_records(
     input: impl BufRead,
     form: &InputFormat,
@@ -140,19 +151,21 @@ fn read_records(
     mut take: impl FnMut(Numbered) -> ControlFlow<()>,
 ) -> Result<(), InputError> {
     let mut take = |line: u64, record: NewRecord| {
-        if line < from_line { ControlFlow::Continue(()) } else { take((line, additions.apply(record))) }
+        if line < from_line {
+            ControlFlow::Continue(())
+        } else {
+            take(Numbered { line, record: additions.apply(record) })
+        }
     };
     match form {
         InputFormat::Lines => {
             each_line(input, bound.plain, from_line, |line, piece| Ok(take(line, NewRecord::new(plain_value(piece)))))
         }
         InputFormat::Objects => each_line(input, bound.escaped, from_line, |line, piece| {
-            let at_line = |reason| InputError::new(line, reason);
             if piece.trim_ascii().is_empty() {
                 return Ok(ControlFlow::Continue(()));
             }
-            let text = std::str::from_utf8(piece).map_err(|_| at_line("it is not UTF-8".to_owned()))?;
-            Ok(take(line, object::from_json(text).map_err(at_line)?))
+            Ok(take(line, parse_object(line, piece)?))
         }),
         InputFormat::JsonValues(mapping) => each_value(input, bound.plain, from_line, |line, value| {
             Ok(take(line, row::from_json(value, mapping).map_err(|reason| InputError::new(line, reason))?))
@@ -175,9 +188,7 @@ fn read_records(
                 if line < from_line {
                     continue;
                 }
-                let at_line = |reason| InputError::new(line, reason);
-                let text = std::str::from_utf8(&element).map_err(|_| at_line("it is not UTF-8".to_owned()))?;
-                if take(line, object::from_json(text).map_err(at_line)?).is_break() {
+                if take(line, parse_object(line, &element)?).is_break() {
                     break;
                 }
             }
@@ -206,16 +217,16 @@ fn read_records(
 mod tests {
     use super::*;
 
-    fn records(input: &str, form: &InputFormat, additions: &Additions) -> Result<Vec<Numbered>, InputError> {
+    fn records(input: &str, form: &InputFormat, additions: &Additions) -> Result<Vec<(u64, NewRecord)>, InputError> {
         let mut all = Vec::new();
         let taken = read(input.as_bytes(), form, additions, Bound::of_batches(100), 1, |numbered| {
-            all.push(numbered);
+            all.push((numbered.line, numbered.record));
             ControlFlow::Continue(())
         });
         taken.map(|()| all)
     }
 
-    fn plain(input: &str, form: &InputFormat) -> Vec<Numbered> {
+    fn plain(input: &str, form: &InputFormat) -> Vec<(u64, NewRecord)> {
         records(input, form, &Additions::default()).unwrap()
     }
 
@@ -345,7 +356,7 @@ mod tests {
                     Bound::of_batches(100),
                     from_line,
                     |numbered| {
-                        found.push(numbered);
+                        found.push((numbered.line, numbered.record));
                         ControlFlow::Continue(())
                     },
                 );

@@ -1,18 +1,18 @@
 //! `partition list|elect|transfer` and `partition move plan|apply|status|cancel`.
 
-mod plan;
-
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap_complete::ArgValueCompleter;
 use serde::Serialize;
-use tidegate_client::{Client, MovePlan, NodeDescription, PartitionDescription, PlannedMove, Reassignment};
+use tidegate_client::{Client, MoveGoal, MovePlan, PartitionDescription, PlannedMove, Reassignment};
+use tidegate_types::ErrorCode;
 
 use crate::failure::Failure;
-use crate::session::Session;
+use crate::invocation::Invocation;
 use crate::syntax::topic_name;
 use crate::terminal::output::{Field, Look, Output, styled_table};
+use crate::terminal::screen::visible;
 
 /// The time between two looks at a move.
 const WAIT_INTERVAL: Duration = Duration::from_millis(200);
@@ -110,10 +110,10 @@ struct Listed {
     of: PartitionDescription,
 }
 
-pub(crate) fn run(command: &PartitionCommand, session: &Session) -> Result<(), Failure> {
-    let output = &session.output;
-    let client = session.client()?;
-    session.block_on(async {
+pub(crate) fn run(command: &PartitionCommand, invocation: &Invocation) -> Result<(), Failure> {
+    let output = &invocation.output;
+    let client = invocation.client()?;
+    invocation.block_on(async {
         match command {
             PartitionCommand::List { topics, node } => {
                 let mut listed = partitions(&client, topics).await?;
@@ -142,10 +142,15 @@ pub(crate) fn run(command: &PartitionCommand, session: &Session) -> Result<(), F
                 transfer(&client, topic, *partition, *node, output).await
             }
             PartitionCommand::Move(MoveCommand::Plan { topics, nodes, raise }) => {
-                show_plan(&client, topics, nodes, *raise, output).await
+                let goal = MoveGoal {
+                    topics: (!topics.is_empty()).then(|| topics.clone()),
+                    nodes: (!nodes.is_empty()).then(|| nodes.clone()),
+                    min_replication_factor: raise.filter(|replicas| *replicas > 0).map(u16::from),
+                };
+                show_plan(&client, &goal, output).await
             }
             PartitionCommand::Move(MoveCommand::Apply { file, throttle, wait }) => {
-                apply(&client, file, *throttle, *wait, session).await
+                apply(&client, file, *throttle, *wait, invocation).await
             }
             PartitionCommand::Move(MoveCommand::Status) => show_moves(&client.reassignments().await?, output),
             PartitionCommand::Move(MoveCommand::Cancel { id }) => {
@@ -202,44 +207,25 @@ async fn transfer(client: &Client, topic: &str, partition: u32, node: u64, outpu
     }
 }
 
-async fn show_plan(
-    client: &Client,
-    topics: &[String],
-    nodes: &[u64],
-    raise: Option<u8>,
-    output: &Output,
-) -> Result<(), Failure> {
-    let is_chosen =
-        |node: &NodeDescription| if nodes.is_empty() { node.state == "online" } else { nodes.contains(&node.node_id) };
-    let brokers = client.list_nodes().await?.into_iter().filter(|node| node.roles.iter().any(|role| role == "broker"));
-    let racks: plan::Racks = brokers.filter(is_chosen).map(|node| (node.node_id, node.rack)).collect();
-    if let Some(unknown) = nodes.iter().find(|node| !racks.contains_key(node)) {
-        return Err(Failure::Local(format!("there is no broker {unknown}")));
-    }
-    let listed = partitions(client, topics).await?;
-    let planned =
-        plan::plan(&Vec::from_iter(listed.iter().map(|it| it.of.replicas.clone())), &racks, raise.unwrap_or(0).into());
-    let planned =
-        planned.ok_or_else(|| Failure::Local(format!("a partition needs more nodes than {}", racks.len())))?;
-    let moves: Vec<_> = listed.iter().zip(planned).filter(|(it, replicas)| it.of.replicas != *replicas).collect();
-    let planned = |(it, to): &(&Listed, Vec<u64>)| PlannedMove {
-        topic: it.topic.clone(),
-        partition: it.of.partition,
-        replicas: to.clone(),
-    };
-    let rows = moves
-        .iter()
-        .map(|(it, to)| vec![it.topic.as_str().into(), Field::number(it.of.partition), ids(&it.of.replicas), ids(to)]);
-    output.result(
-        &MovePlan { partitions: moves.iter().map(planned).collect(), throttle_bytes_per_second: None },
-        |look| {
-            if moves.is_empty() {
-                "nothing to move".to_owned()
-            } else {
-                styled_table(look, &["TOPIC", "PARTITION", "FROM", "TO"], rows)
-            }
-        },
-    )
+async fn show_plan(client: &Client, goal: &MoveGoal, output: &Output) -> Result<(), Failure> {
+    // The pointers of a violation name fields of a request that the user has not written.
+    let moves = client.plan_moves(goal).await.map_err(|error| match error.problem() {
+        Some(problem) if problem.known_code() == Some(ErrorCode::ValidationFailed) => {
+            Failure::Local(visible(problem.detail.as_bytes()))
+        }
+        _ => Failure::Client(error),
+    })?;
+
+    let plan: MovePlan = moves.iter().cloned().collect();
+    let rows =
+        moves.iter().map(|it| vec![it.topic.as_str().into(), Field::number(it.partition), ids(&it.from), ids(&it.to)]);
+    output.result(&plan, |look| {
+        if moves.is_empty() {
+            "nothing to move".to_owned()
+        } else {
+            styled_table(look, &["TOPIC", "PARTITION", "FROM", "TO"], rows)
+        }
+    })
 }
 
 async fn apply(
@@ -247,19 +233,19 @@ async fn apply(
     file: &Path,
     throttle: Option<u64>,
     waits: bool,
-    session: &Session,
+    invocation: &Invocation,
 ) -> Result<(), Failure> {
     let refuse = |error: &dyn std::fmt::Display| Failure::Local(format!("{}: {error}", file.display()));
     let text = std::fs::read(file).map_err(|error| refuse(&error))?;
     let mut plan: MovePlan = serde_json::from_slice(&text).map_err(|error| refuse(&error))?;
     if plan.partitions.is_empty() {
-        return show_moves(&[], &session.output);
+        return show_moves(&[], &invocation.output);
     }
     plan.throttle_bytes_per_second = throttle.or(plan.throttle_bytes_per_second);
     let mut moved = client.reassign(&plan).await?;
     let begun = tokio::time::Instant::now();
     while waits && moved.state == "running" {
-        if session.timeout().is_some_and(|timeout| begun.elapsed() >= timeout) {
+        if invocation.timeout().is_some_and(|timeout| begun.elapsed() >= timeout) {
             return Err(Failure::TooLate(format!(
                 "reassignment {} is still moving {} partitions",
                 moved.reassignment_id,
@@ -269,7 +255,7 @@ async fn apply(
         tokio::time::sleep(WAIT_INTERVAL).await;
         moved = client.reassignment(moved.reassignment_id).await?;
     }
-    show_moves(&[moved], &session.output)
+    show_moves(&[moved], &invocation.output)
 }
 
 fn show_moves(moves: &[Reassignment], output: &Output) -> Result<(), Failure> {
