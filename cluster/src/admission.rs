@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::Error;
+use crate::error::Error;
 use crate::share::share;
 
 /// A bound on bytes (or on anything that is counted). Cheap to clone; clones share the bound.

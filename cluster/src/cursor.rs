@@ -10,6 +10,7 @@
 use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 use twox_hash::XxHash3_64;
 
+use crate::error::InvalidCursor;
 use crate::metadata::image::Topic;
 
 /// The first byte of a [`TopicCursor`]. That of a member's cursor is 1.
@@ -18,11 +19,6 @@ const IS_WHOLE: u8 = 1;
 const IS_IN_STATE: u8 = 2;
 const HAS_FLOORS: u8 = 4;
 const CHECKSUM_BYTES: usize = 4;
-
-/// The cursor was changed, or belongs to another reader.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the cursor was changed, or belongs to another member or topic")]
-pub struct InvalidCursor;
 
 /// How far a reader is in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

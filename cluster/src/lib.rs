@@ -49,7 +49,7 @@ mod reports;
 pub mod security;
 mod share;
 mod standing;
-mod stored;
+pub mod stored;
 pub mod subscription;
 
 pub use admission::{Admission, Permit};
@@ -59,8 +59,10 @@ pub use config::{
     BrokerConfig, CHECKPOINT_INTERVAL, COMPACTION_BACKOFF, COMPACTION_MEMORY, IDEMPOTENCY_MEMORY, MENDING_BACKOFF,
     PRODUCER_EXPIRATION, RETENTION_CHECK_INTERVAL,
 };
-pub use cursor::{Gap, GapReason, InvalidCursor, LogPosition, ResumedCursor, TopicCursor};
+pub use cursor::{Gap, GapReason, LogPosition, ResumedCursor, TopicCursor};
 pub use error::Error;
+pub use error::InvalidCursor;
+pub use error::{CommitError, MemberError};
 pub use faults::{Availability as PartitionAvailability, FAULTS_SHOWN, Fault, FaultKind, Health};
 pub use gateway::{BoundName, Usage};
 pub use gateway::{
@@ -75,10 +77,9 @@ pub use gateway::{
     ElectionOutcome, NewMove, NewToken, PartitionElection, PartitionName, QuorumDescription, ReassignmentDescription,
     ReusableTicket,
 };
-pub use groups::assignor::Assignor;
 pub use groups::{
-    CommitError, CommittedOffset, GroupCursor, GroupDescription, GroupState, GroupSubscription, GroupSummary,
-    MemberDescription, MemberError, OffsetCommit,
+    CommittedOffset, GroupCursor, GroupDescription, GroupState, GroupSubscription, GroupSummary, MemberDescription,
+    OffsetCommit,
 };
 pub use idempotence::ProducerIdentity;
 pub use metadata::image::{Growth, MetadataImage, Node, NodeState, PartitionState, Roles, Topic, VersionedImage};
@@ -87,8 +88,10 @@ pub use pools::Pool;
 pub use rates::{GroupPace, Rates, SAMPLE_INTERVAL, TopicReaders};
 pub use replica_manager::RoleChanges;
 pub use security::principal::Principal;
+pub use stored::FileRanges;
 pub use subscription::{
-    FetchError, FetchLimits, Fetched, FileRanges, LatestOffsets, LogChanges, LogHandle, LogVersion, OffsetAnswer,
-    OffsetQuery, OffsetReset, ReadBound, StartPosition, Subscription,
+    FetchError, FetchLimits, Fetched, LatestOffsets, LogChanges, LogHandle, LogVersion, OffsetAnswer, OffsetQuery,
+    OffsetReset, ReadBound, StartPosition, Subscription,
 };
 pub use tidegate_storage::FileRange;
+pub use tidegate_types::Assignor;

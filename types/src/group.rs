@@ -1,9 +1,54 @@
-//! Names of consumer groups and their members.
+//! Names of consumer groups and their members, and their assignors.
 
 use std::fmt;
 use std::sync::Arc;
 
 use crate::limits::GROUP_NAME_CHARACTERS_MAX;
+
+/// How the partitions of the subscribed topics are divided among the members of a group.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Assignor {
+    /// Each topic is cut into ranges, one for each member: {0, 1} {2, 3} {4, 5}.
+    Range,
+    /// The members take turns: {0, 3} {1, 4} {2, 5}.
+    RoundRobin,
+    /// The same assignments as [`Self::CooperativeSticky`], under the name that older clients know.
+    Sticky,
+    /// Members have equally many partitions, and as few partitions as possible change their member.
+    #[default]
+    CooperativeSticky,
+}
+
+impl Assignor {
+    /// All assignors.
+    pub const ALL: [Self; 4] = [Self::Range, Self::RoundRobin, Self::Sticky, Self::CooperativeSticky];
+
+    /// The name in requests, and in Kafka's clients.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Range => "range",
+            Self::RoundRobin => "roundrobin",
+            Self::Sticky => "sticky",
+            Self::CooperativeSticky => "cooperative-sticky",
+        }
+    }
+
+    /// Whether both give the same assignments, so that their members can share a group.
+    pub fn assigns_like(self, other: Self) -> bool {
+        self == other || [self, other].iter().all(|assignor| matches!(assignor, Self::Sticky | Self::CooperativeSticky))
+    }
+
+    /// The assignor of this name. `uniform`, the name of Kafka's server-side assignor, means
+    /// [`Self::CooperativeSticky`].
+    pub fn from_name(name: &str) -> Option<Self> {
+        if name == "uniform" {
+            Some(Self::CooperativeSticky)
+        } else {
+            Self::ALL.into_iter().find(|assignor| assignor.name() == name)
+        }
+    }
+}
 
 /// Why a name was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

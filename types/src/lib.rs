@@ -53,7 +53,7 @@ pub use batch::{BatchBuilder, BatchError, BatchHeader, RecordBatch, SequencedBat
 pub use compression::Codec;
 pub use error_code::{ErrorCode, SideEffects};
 pub use event_time::{EventTimeError, parse_event_time};
-pub use group::{GroupId, MemberId};
+pub use group::{Assignor, GroupId, MemberId};
 pub use id::{ClusterId, NodeId, PartitionIndex, TopicId, TopicPartition};
 pub use limits::Limits;
 pub use name::TopicName;

@@ -8,8 +8,9 @@ use tidegate_types::NodeId;
 use tokio::time::sleep;
 
 use super::Broker;
-use crate::faults::{Fault, FaultKind, Health, name_nodes};
+use crate::faults::{Fault, FaultKind, Health};
 use crate::metadata::image::Topic;
+use crate::metadata::name_nodes;
 use crate::reports::{NodeReport, Reports, cut_from};
 
 /// The longest time between two reports.

@@ -8,9 +8,9 @@ use tokio::time::{sleep, timeout};
 
 use super::Broker;
 use crate::error::Error;
-use crate::faults::name_nodes;
 use crate::metadata::command::{Command, CommandRejection, CommandResult, PartitionId};
 use crate::metadata::image::{Node, NodeState};
+use crate::metadata::name_nodes;
 use crate::metadata::quorum::QuorumError;
 use crate::metadata::version;
 use crate::partition::HAND_OVER_MAX;

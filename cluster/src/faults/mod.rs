@@ -18,6 +18,7 @@ use tidegate_types::{Clock, NodeId, PartitionIndex, Timestamp, TopicId, TopicPar
 
 use crate::metadata::evidence::Verdict;
 use crate::metadata::image::{MetadataImage, PartitionState};
+use crate::metadata::name_nodes;
 
 /// A kind of fault, the worst first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -354,12 +355,6 @@ fn why_no_leader(image: &MetadataImage, partition: &PartitionState) -> String {
     } else {
         format!("it waits for {}", name_nodes(&awaited))
     }
-}
-
-/// "node 2", or "nodes 2, 3".
-pub(crate) fn name_nodes<'n>(nodes: impl IntoIterator<Item = &'n NodeId>) -> String {
-    let ids: Vec<_> = nodes.into_iter().map(NodeId::to_string).collect();
-    format!("{} {}", if ids.len() == 1 { "node" } else { "nodes" }, ids.join(", "))
 }
 
 /// Reports the faults of one partition.

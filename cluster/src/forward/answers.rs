@@ -17,7 +17,7 @@ use crate::error::Error;
 use crate::metadata::image::VersionedImage;
 use crate::partition::{Partition, PartitionOffsets};
 use crate::replica_manager::PartitionRegistry;
-use crate::subscription::blocking;
+use crate::stored::blocking;
 
 /// How long a watch waits for a change.
 pub(super) const WATCH_WAIT: Duration = Duration::from_secs(5);

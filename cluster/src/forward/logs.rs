@@ -21,7 +21,7 @@ use crate::error::Error;
 use crate::metadata::image::MetadataImage;
 use crate::partition::{Found, Partition, PartitionOffsets};
 use crate::peer::message::Kind;
-use crate::subscription::Batches;
+use crate::stored::Batches;
 
 /// How long a leader may take to describe its logs.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -18,7 +18,7 @@ use super::messages::{Generation, PartitionCall, PartitionRef, Search};
 use crate::error::Error;
 use crate::metadata::image::MetadataImage;
 use crate::partition::{Partition, PartitionOffsets, RoleChange};
-use crate::subscription::Batches as _;
+use crate::stored::Batches as _;
 
 /// The time between two looks at a log that its leader cannot open.
 const CLOSED_PAUSE: Duration = Duration::from_secs(1);

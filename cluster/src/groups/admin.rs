@@ -11,9 +11,11 @@ use super::coordinator::{Coordinator, Step};
 use super::cursor::CursorPosition;
 use super::log_record::GroupRecord;
 use super::member_state::Position;
-use super::membership::{MemberError, Presented};
+use super::membership::Presented;
 use super::offsets_by_topic::OffsetsByTopic;
 use super::state::{CommittedOffset, Group, Ownership, Subscription, partitions};
+use crate::error::CommitError;
+use crate::error::MemberError;
 use crate::security::principal::Principal;
 
 /// The state of a group.
@@ -88,41 +90,6 @@ pub struct OffsetCommit {
     pub metadata: String,
     /// If given, the offset that has to be committed now.
     pub expected: Option<Offset>,
-}
-
-/// Why offsets were not committed. Nothing was changed.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum CommitError {
-    /// The group does not exist.
-    #[error("there is no group '{0}'")]
-    GroupNotFound(GroupId),
-    /// The group has members, so only they can commit.
-    #[error("the group has members ({members}), and only they can change its offsets")]
-    GroupNotEmpty {
-        /// Their number.
-        members: usize,
-    },
-    /// Members of the group read the topic, so its offsets cannot be deleted.
-    #[error("members of the group read the topic '{0}'")]
-    TopicInUse(TopicName),
-    /// The committed offset is another one than expected.
-    #[error("{partition} is at offset {}, not as expected", .current.map_or_else(|| "none".to_owned(), |offset| offset.to_string()))]
-    OffsetChanged {
-        /// The partition.
-        partition: TopicPartition,
-        /// The committed offset.
-        current: Option<Offset>,
-    },
-    /// The member that commits does not have the partition.
-    #[error("the member does not have {partition}")]
-    NotAssigned {
-        /// The partition.
-        partition: TopicPartition,
-    },
-    /// The request is not one of the member that it names.
-    #[error(transparent)]
-    Member(#[from] MemberError),
 }
 
 impl Group {

@@ -10,11 +10,12 @@ use super::admin::{GroupDescription, GroupSummary, OffsetCommit};
 use super::coordinator::{Coordinator, Step};
 use super::cursor::CursorPosition;
 use super::member_state::{MemberState, Position, Silence};
-use super::membership::{MemberError, Presented};
+use super::membership::Presented;
 use super::offsets_by_topic::OffsetsByTopic;
 use super::owners::Addition;
 use super::state::Subscription;
 use crate::error::Error;
+use crate::error::MemberError;
 use crate::forward::LogStates;
 use crate::security::principal::Principal;
 

@@ -11,7 +11,8 @@ use uuid::Uuid;
 
 use super::membership::Presented;
 use super::state::CommittedOffset;
-use crate::cursor::{InvalidCursor, LogPosition, number, put, put_floor, seal, take, take_floor, unseal};
+use crate::cursor::{LogPosition, number, put, put_floor, seal, take, take_floor, unseal};
+use crate::error::InvalidCursor;
 
 const VERSION: u8 = 1;
 /// The first byte of a cursor that has a tombstone floor for each partition.

@@ -12,39 +12,12 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use serde::{Deserialize, Serialize};
 use tidegate_types::{MemberId, TopicId, TopicName};
 
-use super::assignor::{Assignment, Assignor, MemberInput, TopicInput, assign};
+use super::assignor::{Assignment, MemberInput, TopicInput, assign};
 use super::log_record::GroupRecord;
 use super::state::{Group, Ownership, Subscription, has, partitions};
+use crate::error::MemberError;
 use crate::metadata::image::MetadataImage;
-
-/// Why a member's request was refused.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum MemberError {
-    /// The group has no such member: it left, or it was silent for too long.
-    #[error("the group has no member '{0}'")]
-    Unknown(MemberId),
-    /// The member's epoch is another one: another client has joined with the same name, or the request is old.
-    #[error("the member is at epoch {current}, not at {presented}")]
-    Fenced {
-        /// The epoch of the member.
-        current: i32,
-        /// The epoch of the request.
-        presented: i32,
-    },
-    /// The members of a group have the same assignor.
-    #[error("the group uses the assignor '{}'", .current.name())]
-    InconsistentAssignor {
-        /// The assignor of the group.
-        current: Assignor,
-    },
-    /// An active member has the same instance id.
-    #[error("the instance id belongs to the member '{member}', which has not left")]
-    InstanceInUse {
-        /// The member.
-        member: MemberId,
-    },
-}
+use tidegate_types::Assignor;
 
 /// What a member's request says of the member's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -42,13 +42,12 @@ use tidegate_types::{Limits, PartitionIndex, TopicName};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
-pub use self::admin::{CommitError, GroupDescription, GroupState, GroupSummary, MemberDescription, OffsetCommit};
+pub use self::admin::{GroupDescription, GroupState, GroupSummary, MemberDescription, OffsetCommit};
 pub(crate) use self::calls::{GroupCall, GroupReply, Progress};
 pub(crate) use self::cursor::CursorPosition;
 pub use self::cursor::GroupCursor;
 pub(crate) use self::holdings::Holdings;
 pub(crate) use self::member_state::{MemberState, OwnedPartition, Position, Silence};
-pub use self::membership::MemberError;
 pub(crate) use self::membership::{Presented, compile};
 pub(crate) use self::offsets_by_topic::OffsetsByTopic;
 pub use self::state::{CommittedOffset, Subscription as GroupSubscription};

@@ -45,3 +45,5 @@ pub mod state;
 pub mod version;
 
 pub use codec::CodecError;
+
+pub(crate) use self::node::name_nodes;

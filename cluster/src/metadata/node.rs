@@ -117,3 +117,9 @@ impl NodeProcess {
             && (self.boot_id.is_none() || previous.is_none_or(|previous| previous.boot_id != self.boot_id))
     }
 }
+
+/// "node 2", or "nodes 2, 3".
+pub(crate) fn name_nodes<'n>(nodes: impl IntoIterator<Item = &'n NodeId>) -> String {
+    let ids: Vec<_> = nodes.into_iter().map(NodeId::to_string).collect();
+    format!("{} {}", if ids.len() == 1 { "node" } else { "nodes" }, ids.join(", "))
+}

@@ -10,8 +10,8 @@ use super::Partition;
 use crate::admission::Admission;
 use crate::error::Error;
 use crate::faults::FaultKind;
-use crate::subscription::read;
-use crate::subscription::{Batches, find};
+use crate::stored::read;
+use crate::stored::{Batches, find};
 
 /// The result of a read.
 #[derive(Debug)]

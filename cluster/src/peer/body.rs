@@ -5,7 +5,7 @@ use std::io;
 
 use bytes::Bytes;
 
-use crate::subscription::FileRanges;
+use crate::stored::FileRanges;
 
 /// A part of a [`PeerBody`].
 #[derive(Debug, Clone)]

@@ -21,7 +21,7 @@ use crate::metadata::command::PartitionId;
 use crate::metadata::evidence::Doubt;
 use crate::metadata::image::PartitionState;
 use crate::partition::Partition;
-use crate::subscription::blocking;
+use crate::stored::blocking;
 
 /// The bytes that the scan reads at a time.
 const SCAN_STEP_BYTES: usize = 1 << 20;

@@ -16,7 +16,7 @@ use crate::faults::FaultKind;
 use crate::metadata::command::PartitionId;
 use crate::metadata::image::{Topic, VersionedImage};
 use crate::partition::{Assignment, Partition, RoleChange};
-use crate::subscription::blocking;
+use crate::stored::blocking;
 
 /// Whether a log is opened for the first time, or after a failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

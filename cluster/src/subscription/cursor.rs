@@ -7,7 +7,7 @@ use super::position::StartPosition;
 use crate::error::Error;
 use crate::forward::{Leaders, Log};
 use crate::partition::{Found, PartitionOffsets};
-use crate::stored::read::Batches;
+use crate::stored::Batches;
 
 /// The next offset to read in a partition.
 #[derive(Debug)]

@@ -11,8 +11,9 @@ use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartitio
 use super::changes::PartitionChanges;
 use super::context::FetchContext;
 use super::position::{OffsetReset, StartPosition, resolve};
-use crate::cursor::{InvalidCursor, LogPosition};
+use crate::cursor::LogPosition;
 use crate::error::Error;
+use crate::error::InvalidCursor;
 use crate::forward::Log;
 use crate::metadata::history::TopicHistory;
 use crate::metadata::image::Topic;

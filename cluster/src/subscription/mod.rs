@@ -34,8 +34,7 @@ pub(crate) use self::position::{answer, resolve};
 use crate::error::Error;
 use crate::fetch_wait::FetchWait;
 use crate::forward::Log;
-pub use crate::stored::file_ranges::{FileRanges, Pieces};
-pub(crate) use crate::stored::read::{Batches, blocking, find, read};
+use crate::stored::{Batches, FileRanges};
 
 /// Reads on from a position in each of its partitions.
 #[derive(Debug)]

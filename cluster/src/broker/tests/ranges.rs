@@ -1,7 +1,7 @@
 //! Fetching the file ranges of stored batches.
 
 use super::*;
-use crate::subscription::FileRanges;
+use crate::stored::FileRanges;
 
 impl Node {
     /// The file ranges of all readable records.

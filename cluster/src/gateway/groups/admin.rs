@@ -7,13 +7,13 @@ use futures_util::future::join_all;
 use tidegate_types::{GroupId, MemberId, Offset, TopicName, TopicPartition};
 
 use super::coordinator::unexpected;
+use crate::error::CommitError;
 use crate::error::Error;
 use crate::forward::Patience;
 use crate::gateway::Gateway;
 use crate::gateway::topics::violation;
 use crate::groups::{
-    CommitError, CommittedOffset, GroupCall, GroupCursor, GroupDescription, GroupReply, GroupSummary, OFFSETS_TOPIC,
-    OffsetCommit,
+    CommittedOffset, GroupCall, GroupCursor, GroupDescription, GroupReply, GroupSummary, OFFSETS_TOPIC, OffsetCommit,
 };
 use crate::metadata::command::CommandRejection;
 use crate::metadata::version;

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tidegate_types::{GroupId, Offset, TopicName, TopicPartition};
 
+use crate::error::CommitError;
 use crate::error::Error;
 use crate::gateway::Gateway;
 use crate::gateway::topics::violation;
-use crate::groups::{CommitError, OffsetCommit};
+use crate::groups::OffsetCommit;
 use crate::subscription::{OffsetReset, StartPosition, resolve};
 
 /// Partitions of one reset. Their offsets are written as one batch.

@@ -13,9 +13,10 @@ use crate::gateway::topics::restore::check_restored;
 use crate::metadata::command::Command;
 use crate::metadata::image::Topic;
 use crate::security::{Operation, Resource};
+use crate::stored::FileRanges;
 use crate::subscription::{
-    FetchError, FetchLimits, Fetched, FileRanges, OffsetAnswer, OffsetQuery, OffsetReset, ReadBound, StartPosition,
-    Subscription, answer,
+    FetchError, FetchLimits, Fetched, OffsetAnswer, OffsetQuery, OffsetReset, ReadBound, StartPosition, Subscription,
+    answer,
 };
 
 /// How long a read waits for the controller to confirm a leader.

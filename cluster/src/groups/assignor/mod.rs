@@ -16,10 +16,11 @@ mod tests;
 
 use std::collections::BTreeMap;
 
+use tidegate_types::Assignor;
 use tidegate_types::TopicId;
 
 use group::Group;
-pub use input::{Assignment, Assignor, MemberInput, TopicInput};
+pub use input::{Assignment, MemberInput, TopicInput};
 
 /// Assigns each partition of a topic to one member that subscribes to the topic. `members` are by member id.
 ///

@@ -15,8 +15,9 @@ use super::cursor::CursorPosition;
 use super::holdings::Holdings;
 use super::log_record::GroupRecord;
 use super::member_state::{MemberState, OwnedPartition, Position, ResumeAt, Silence};
-use super::membership::{GroupChange, MemberError, Presented};
+use super::membership::{GroupChange, Presented};
 use super::state::{Group, Subscription, has, partitions};
+use crate::error::MemberError;
 use crate::metadata::image::{MetadataImage, Topic};
 
 /// The time of some operations, and the records that they have made. They are written together.

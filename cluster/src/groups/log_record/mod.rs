@@ -11,10 +11,11 @@ use tidegate_types::{GroupId, LeaderEpoch, MemberId, Offset, PartitionIndex, Tim
 
 pub(crate) use self::wire::WireError;
 use self::wire::{Reader, Writer};
-use super::assignor::{Assignment, Assignor};
+use super::assignor::Assignment;
 pub(crate) use super::state::GroupRecord;
 use super::state::{AwaitedTopic, AwaitedTopics, CommittedOffset, Ownership, Subscription};
 use crate::security::principal::Principal;
+use tidegate_types::Assignor;
 
 /// Kafka's numbers of record types.
 mod kind {

@@ -16,14 +16,15 @@ use tidegate_types::{
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::assignor::Assignor;
 use super::coordinator::{Coordinator, Step};
 use super::log_record::{decode, encode};
 use super::member_state::{MemberState, Position};
-use super::membership::{MemberError, Presented};
+use super::membership::Presented;
 use super::state::Subscription;
+use crate::error::MemberError;
 use crate::metadata::image::{MetadataImage, PartitionState, Topic};
 use crate::metadata::version::Versions;
+use tidegate_types::Assignor;
 
 const MEMBERS: usize = 5;
 

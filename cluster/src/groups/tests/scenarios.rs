@@ -7,12 +7,14 @@ use std::time::Duration;
 use tidegate_types::{GroupId, MemberId, Offset, PartitionIndex, Timestamp, TopicName, TopicPartition};
 use tokio::time::Instant;
 
-use super::super::admin::{CommitError, OffsetCommit};
+use super::super::admin::OffsetCommit;
 use super::super::coordinator::{Coordinator, Step};
 use super::super::member_state::Silence;
-use super::super::membership::{MemberError, Presented};
+use super::super::membership::Presented;
 use super::super::state::Subscription;
 use super::{Act, Simulation, id, image, member, subscription};
+use crate::error::CommitError;
+use crate::error::MemberError;
 use crate::metadata::image::MetadataImage;
 
 /// Members with instance ids, each of which calls until it has its partitions.

@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use super::raft::{LogIdRecord, Member};
 use super::stamps::Stamps;
-use crate::faults::name_nodes;
+use crate::metadata::name_nodes;
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct PreVoteCall {

@@ -13,7 +13,7 @@ use proptest::test_runner::TestRunner;
 use serde::{Deserialize, Serialize};
 
 use super::model::{self, Group, Partitions};
-use crate::groups::assignor::Assignor;
+use tidegate_types::Assignor;
 
 /// A group, and what Kafka assigns.
 #[derive(Debug, Serialize, Deserialize)]

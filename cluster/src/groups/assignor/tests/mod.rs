@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 
-use super::Assignor;
 use model::{Group, Slot};
+use tidegate_types::Assignor;
 
 /// Changes of a group, and the assignment that they lead to.
 type Step = (&'static str, &'static str);

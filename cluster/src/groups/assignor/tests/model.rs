@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 use tidegate_types::{PartitionIndex, TopicId};
 use uuid::Uuid;
 
-use crate::groups::assignor::{Assignment, Assignor, MemberInput, TopicInput, assign};
+use crate::groups::assignor::{Assignment, MemberInput, TopicInput, assign};
+use tidegate_types::Assignor;
 
 /// A topic and one of its partitions.
 pub(super) type Slot = (String, u32);

@@ -1,11 +1,18 @@
-//! What can go wrong on this floor: one enum, each variant an outcome that a caller may want to tell apart.
+//! The errors of this crate: one enum, with a variant for each outcome that a caller may want to tell apart.
+
+mod groups;
 
 use std::sync::Arc;
 
-use crate::cursor::InvalidCursor;
-use crate::groups::{CommitError, MemberError};
-use crate::security::{AccessError, CredentialFault};
 use tidegate_types::{BatchError, ErrorCode, NodeId, Offset, PartitionIndex, TopicName};
+
+pub use self::groups::{CommitError, MemberError};
+use crate::security::{AccessError, CredentialFault};
+
+/// The cursor was changed, or belongs to another reader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("the cursor was changed, or belongs to another member or topic")]
+pub struct InvalidCursor;
 
 /// One broken rule of a request: which field, and why.
 #[derive(Debug, Clone, PartialEq, Eq)]
