@@ -31,6 +31,7 @@ pub mod broker;
 pub mod caller;
 pub mod config;
 pub mod controller;
+mod coordinator;
 pub mod cursor;
 pub mod error;
 pub mod faults;

@@ -125,7 +125,7 @@ impl GroupCall {
 
 impl Coordinator {
     /// Decides a call. [`GroupCall::News`] is answered at once.
-    pub(super) fn answer(&mut self, step: &mut Step, call: GroupCall) -> Result<GroupReply, Error> {
+    pub(crate) fn answer(&mut self, step: &mut Step, call: GroupCall) -> Result<GroupReply, Error> {
         Ok(match call {
             GroupCall::Prepare { group, .. } => GroupReply::Prepared(self.known_topics(&group)),
             GroupCall::Join { group, member, presented, subscription, starts, takes_over, caller } => {

@@ -32,8 +32,8 @@ pub(crate) struct Presented {
 /// Changes a group, and collects the records of the changes.
 #[derive(Debug)]
 pub(crate) struct GroupChange<'g> {
-    pub(super) group: &'g mut Group,
-    pub(super) records: &'g mut Vec<GroupRecord>,
+    pub(crate) group: &'g mut Group,
+    pub(crate) records: &'g mut Vec<GroupRecord>,
 }
 
 impl GroupChange<'_> {

@@ -15,23 +15,22 @@
 //! | [`cursor`] | a member's positions, which the client keeps |
 //! | [`log_record`] | the records in the log |
 //! | [`calls`], [`member_state`] | the calls to a coordinator, from this node or another one |
-//! | [`task`] | writes the records, and answers |
+//! | [`crate::coordinator::task`] | writes the records, and answers |
 
 mod admin;
 pub mod assignor;
 mod awaited;
-mod calls;
-mod coordinator;
+pub(crate) mod calls;
+pub(crate) mod coordinator;
 mod cursor;
 mod holdings;
-mod log_record;
+pub(crate) mod log_record;
 mod member_state;
 mod membership;
 mod offsets;
 mod offsets_by_topic;
 mod owners;
 mod state;
-mod task;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -51,7 +50,7 @@ pub(crate) use self::member_state::{MemberState, OwnedPartition, Position, Silen
 pub(crate) use self::membership::{Presented, compile};
 pub(crate) use self::offsets_by_topic::OffsetsByTopic;
 pub use self::state::{CommittedOffset, Subscription as GroupSubscription};
-use self::task::CoordinatorHandle;
+use crate::coordinator::task::CoordinatorHandle;
 use crate::error::Error;
 use crate::partition::RoleChange;
 use crate::replica_manager::PartitionRegistry;

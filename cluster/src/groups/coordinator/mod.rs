@@ -31,10 +31,10 @@ pub(crate) struct Step {
 /// The groups, as if all records of the current [`Step`] were written.
 #[derive(Debug, Default)]
 pub(crate) struct Coordinator {
-    pub(super) groups: BTreeMap<GroupId, Group>,
+    pub(crate) groups: BTreeMap<GroupId, Group>,
     sessions: HashMap<(GroupId, MemberId), Session>,
     pub(super) holdings: Holdings,
-    pub(super) image: Arc<MetadataImage>,
+    pub(crate) image: Arc<MetadataImage>,
     names: HashMap<TopicId, TopicName>,
     /// No session ends before this time.
     next_check: Option<Instant>,
@@ -277,7 +277,7 @@ impl Coordinator {
     }
 
     /// Changes when a member has news since its last call. `None` if its session has not had the call with this number.
-    pub(super) fn news(&self, group: GroupId, member: MemberId, call: u64) -> Option<watch::Receiver<()>> {
+    pub(crate) fn news(&self, group: GroupId, member: MemberId, call: u64) -> Option<watch::Receiver<()>> {
         self.sessions.get(&(group, member)).filter(|session| session.call >= call).map(|session| session.seen.clone())
     }
 

@@ -3,17 +3,15 @@
 //! A key begins with its record type, a value with its version. A null value deletes the entry. Kafka's schemas are the
 //! files `OffsetCommit*.json` and `ConsumerGroup*.json` in its module `group-coordinator`.
 
-mod wire;
-
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidegate_types::{GroupId, LeaderEpoch, MemberId, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
 
-pub(crate) use self::wire::WireError;
-use self::wire::{Reader, Writer};
 use super::assignor::Assignment;
 pub(crate) use super::state::GroupRecord;
 use super::state::{AwaitedTopic, AwaitedTopics, CommittedOffset, Ownership, Subscription};
+pub(crate) use crate::coordinator::wire::WireError;
+use crate::coordinator::wire::{Reader, Writer};
 use crate::security::principal::Principal;
 use tidegate_types::Assignor;
 

@@ -16,12 +16,12 @@ use tidegate_types::{Encoding, Limits, RecordSetBuilder, StoredBatches};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until};
 
-use super::calls::{GroupCall, GroupReply};
-use super::coordinator::{Coordinator, Step};
-use super::log_record::{decode, encode};
 use crate::append::{Acks, Payload};
 use crate::error::Error;
 use crate::forward::Log;
+use crate::groups::calls::{GroupCall, GroupReply};
+use crate::groups::coordinator::{Coordinator, Step};
+use crate::groups::log_record::{decode, encode};
 use crate::metadata::image::VersionedImage;
 use crate::partition::Partition;
 use crate::subscription::{FetchContext, FetchLimits, OffsetReset, ReadBound, StartPosition, Subscription};
@@ -54,7 +54,7 @@ pub(crate) struct CoordinatorHandle {
 
 impl CoordinatorHandle {
     /// Starts the task of a partition that this node leads.
-    pub(super) fn start(
+    pub(crate) fn start(
         partition: Arc<Partition>,
         context: Arc<FetchContext>,
         limits: Limits,
@@ -112,7 +112,7 @@ impl CoordinatorHandle {
     }
 
     /// Queues an operation without an answer. It is left out if the queue is full.
-    pub(super) fn notify(&self, call: GroupCall) {
+    pub(crate) fn notify(&self, call: GroupCall) {
         let operation: Operation = Box::new(move |coordinator, step| {
             let _ = coordinator.answer(step, call);
             Some(Box::new(|_| {}))

@@ -19,53 +19,53 @@ pub(crate) enum WireError {
 
 /// Appends fields to a buffer.
 #[derive(Debug, Default)]
-pub(super) struct Writer(Vec<u8>);
+pub(crate) struct Writer(Vec<u8>);
 
 impl Writer {
     /// Begins a key with its record type, or a value with its version.
-    pub(super) fn new(first: i16) -> Self {
+    pub(crate) fn new(first: i16) -> Self {
         Self(first.to_be_bytes().to_vec())
     }
 
-    pub(super) fn finish(self) -> Vec<u8> {
+    pub(crate) fn finish(self) -> Vec<u8> {
         self.0
     }
 
-    pub(super) fn i8(&mut self, value: i8) {
+    pub(crate) fn i8(&mut self, value: i8) {
         self.0.extend_from_slice(&value.to_be_bytes());
     }
 
-    pub(super) fn i32(&mut self, value: i32) {
+    pub(crate) fn i32(&mut self, value: i32) {
         self.0.extend_from_slice(&value.to_be_bytes());
     }
 
-    pub(super) fn i64(&mut self, value: i64) {
+    pub(crate) fn i64(&mut self, value: i64) {
         self.0.extend_from_slice(&value.to_be_bytes());
     }
 
-    pub(super) fn topic_id(&mut self, id: TopicId) {
+    pub(crate) fn topic_id(&mut self, id: TopicId) {
         self.0.extend_from_slice(id.get().as_bytes());
     }
 
     /// A string with two bytes of length, as in keys. Names are far shorter than 32 KiB.
-    pub(super) fn string(&mut self, text: &str) {
+    pub(crate) fn string(&mut self, text: &str) {
         let length = i16::try_from(text.len()).unwrap_or(i16::MAX);
         self.0.extend_from_slice(&length.to_be_bytes());
         self.0.extend_from_slice(&text.as_bytes()[..usize::from(length.unsigned_abs())]);
     }
 
-    pub(super) fn compact_string(&mut self, text: Option<&str>) {
+    pub(crate) fn compact_string(&mut self, text: Option<&str>) {
         self.unsigned(text.map_or(0, |text| text.len() + 1));
         self.0.extend_from_slice(text.unwrap_or_default().as_bytes());
     }
 
     /// The number of elements of an array, which follow.
-    pub(super) fn array(&mut self, length: usize) {
+    pub(crate) fn array(&mut self, length: usize) {
         self.unsigned(length + 1);
     }
 
     /// The tagged fields at the end of a structure, in the order of their tags.
-    pub(super) fn tags(&mut self, fields: &[(usize, Vec<u8>)]) {
+    pub(crate) fn tags(&mut self, fields: &[(usize, Vec<u8>)]) {
         self.unsigned(fields.len());
         for (tag, field) in fields {
             self.unsigned(*tag);
@@ -89,10 +89,10 @@ impl Writer {
 
 /// Takes fields from the front of a buffer.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Reader<'a>(&'a [u8]);
+pub(crate) struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(bytes: &'a [u8]) -> Self {
+    pub(crate) fn new(bytes: &'a [u8]) -> Self {
         Self(bytes)
     }
 
@@ -108,32 +108,32 @@ impl<'a> Reader<'a> {
         Ok(*taken)
     }
 
-    pub(super) fn i8(&mut self) -> Result<i8, WireError> {
+    pub(crate) fn i8(&mut self) -> Result<i8, WireError> {
         self.fixed().map(i8::from_be_bytes)
     }
 
-    pub(super) fn i16(&mut self) -> Result<i16, WireError> {
+    pub(crate) fn i16(&mut self) -> Result<i16, WireError> {
         self.fixed().map(i16::from_be_bytes)
     }
 
-    pub(super) fn i32(&mut self) -> Result<i32, WireError> {
+    pub(crate) fn i32(&mut self) -> Result<i32, WireError> {
         self.fixed().map(i32::from_be_bytes)
     }
 
-    pub(super) fn i64(&mut self) -> Result<i64, WireError> {
+    pub(crate) fn i64(&mut self) -> Result<i64, WireError> {
         self.fixed().map(i64::from_be_bytes)
     }
 
-    pub(super) fn topic_id(&mut self) -> Result<TopicId, WireError> {
+    pub(crate) fn topic_id(&mut self) -> Result<TopicId, WireError> {
         self.fixed().map(|bytes| TopicId::new(Uuid::from_bytes(bytes)))
     }
 
-    pub(super) fn string(&mut self) -> Result<&'a str, WireError> {
+    pub(crate) fn string(&mut self) -> Result<&'a str, WireError> {
         let length = usize::try_from(self.i16()?).map_err(|_| WireError::OutOfRange)?;
         std::str::from_utf8(self.take(length)?).map_err(|_| WireError::NotUtf8)
     }
 
-    pub(super) fn compact_string(&mut self) -> Result<Option<&'a str>, WireError> {
+    pub(crate) fn compact_string(&mut self) -> Result<Option<&'a str>, WireError> {
         match self.unsigned()?.checked_sub(1) {
             None => Ok(None),
             Some(length) => std::str::from_utf8(self.take(length)?).map(Some).map_err(|_| WireError::NotUtf8),
@@ -142,13 +142,13 @@ impl<'a> Reader<'a> {
 
     /// The number of elements of an array. Each takes at least one byte, so a wrong number is noticed before memory is
     /// reserved for it.
-    pub(super) fn array(&mut self) -> Result<usize, WireError> {
+    pub(crate) fn array(&mut self) -> Result<usize, WireError> {
         let length = self.unsigned()?.saturating_sub(1);
         if length > self.0.len() { Err(WireError::Truncated) } else { Ok(length) }
     }
 
     /// Calls `field` with each tagged field.
-    pub(super) fn tags(
+    pub(crate) fn tags(
         &mut self,
         mut field: impl FnMut(usize, Reader<'a>) -> Result<(), WireError>,
     ) -> Result<(), WireError> {

@@ -1,0 +1,4 @@
+//! Runs a state machine on a partition.
+
+pub(crate) mod task;
+pub(crate) mod wire;
