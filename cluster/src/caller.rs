@@ -44,15 +44,15 @@ struct State {
     identity: Arc<Identity>,
     /// It tells without a lock whether the metadata has changed since the last check. One request has several checks.
     metadata: watch::Receiver<VersionedImage>,
-    /// That of the accounts from which `standing` was derived.
+    /// That of the accounts from which `rights` was derived.
     revision: Revision,
     /// `None` if the credential was revoked.
-    standing: Option<Standing>,
+    rights: Option<Rights>,
 }
 
 /// What the accounts say about a valid credential.
 #[derive(Debug)]
-pub(crate) struct Standing {
+pub(crate) struct Rights {
     subject: Subject,
     /// The ACLs of the revision.
     rights: Accounts,
@@ -72,7 +72,7 @@ impl Caller {
         let principal = identity.principal.clone();
         let is_trusted = identity.method == Method::None;
         let state =
-            Mutex::new(State { identity: Arc::new(identity), metadata, revision: Revision::default(), standing: None });
+            Mutex::new(State { identity: Arc::new(identity), metadata, revision: Revision::default(), rights: None });
         Self { principal, host: host.map(|host| host.to_canonical()), is_trusted, shares, state }
     }
 
@@ -88,14 +88,14 @@ impl Caller {
         state.metadata.mark_changed();
     }
 
-    /// Passes the standing of the caller to `then`.
+    /// Passes the rights of the caller to `then`.
     ///
     /// # Errors
     /// The credential has expired or was revoked.
-    pub(crate) fn with_standing<T>(
+    pub(crate) fn with_rights<T>(
         &self,
         context: Context<'_>,
-        then: impl FnOnce(&mut Standing) -> T,
+        then: impl FnOnce(&mut Rights) -> T,
     ) -> Result<T, CredentialFault> {
         let state = &mut *self.state.lock();
         if state.identity.expires_at.is_some_and(|end| end <= context.clock.wall()) {
@@ -104,23 +104,23 @@ impl Caller {
         if state.metadata.has_changed().unwrap_or(true) {
             state.refresh(self.host, context);
         }
-        state.standing.as_mut().map(then).ok_or(CredentialFault::Revoked)
+        state.rights.as_mut().map(then).ok_or(CredentialFault::Revoked)
     }
 }
 
 impl State {
-    /// Derives the standing again if the accounts have another revision.
+    /// Derives the rights again if the accounts have another revision.
     #[cold]
     fn refresh(&mut self, host: Option<IpAddr>, context: Context<'_>) {
         let accounts = Arc::clone(&self.metadata.borrow_and_update().image.accounts);
         if !self.revision.is(&accounts.revision) {
             self.revision = accounts.revision.clone();
-            self.standing = Standing::new(&self.identity, host, &accounts, context);
+            self.rights = Rights::new(&self.identity, host, &accounts, context);
         }
     }
 }
 
-impl Standing {
+impl Rights {
     fn new(identity: &Identity, host: Option<IpAddr>, accounts: &Accounts, context: Context<'_>) -> Option<Self> {
         let Context { super_users, meters, clock } = context;
         if !accounts.has_origin(&identity.principal, identity.token, identity.password) {

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 const STALE_SESSIONS: u32 = 5;
 
 #[derive(Debug)]
-struct Session {
+struct NodeSession {
     /// The `since` of the node in the metadata. A new value begins a new session.
     since: u64,
     heard_at: Instant,
@@ -24,7 +24,7 @@ struct Session {
 /// When each node was last heard.
 #[derive(Debug)]
 pub(super) struct Sessions {
-    sessions: BTreeMap<NodeId, Session>,
+    sessions: BTreeMap<NodeId, NodeSession>,
     checked_at: Instant,
     /// The previous controller, until it has a session.
     previous: Option<NodeId>,
@@ -60,7 +60,7 @@ impl Sessions {
                 .take_if(|previous| *previous == node)
                 .and_then(|_| now.checked_sub(timeout / 4))
                 .unwrap_or(now);
-            self.sessions.insert(node, session.unwrap_or(Session { since, heard_at, behind: None }));
+            self.sessions.insert(node, session.unwrap_or(NodeSession { since, heard_at, behind: None }));
         }
     }
 
@@ -76,8 +76,9 @@ impl Sessions {
 
     /// The nodes that have sent no heartbeat for `timeout`, or whose metadata is stale, each with its `since`.
     pub(super) fn expired(&self, timeout: Duration, now: Instant) -> impl Iterator<Item = (NodeId, u64)> {
-        let is_stale =
-            move |session: &Session| session.behind.is_some_and(|(_, since)| now > since + STALE_SESSIONS * timeout);
+        let is_stale = move |session: &NodeSession| {
+            session.behind.is_some_and(|(_, since)| now > since + STALE_SESSIONS * timeout)
+        };
         let expired =
             self.sessions.iter().filter(move |(_, session)| now > session.heard_at + timeout || is_stale(session));
         expired.map(|(node, session)| (*node, session.since))

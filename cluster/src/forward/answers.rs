@@ -118,10 +118,10 @@ impl OwnPartitions {
                 .map(Some)
                 .ok_or(Error::LeaderUnavailable);
         };
-        let to = to.min(partition.marks().high_watermark);
+        let to = to.min(partition.offsets().high_watermark);
         let found = partition.read(from, to, max_bytes, &self.in_flight).await;
         let found = found.map(|found| found.map(|found| (found.batches, found.next)));
-        if is_of(&self.get(of)?.marks(), generation) { found } else { Err(Error::LeaderUnavailable) }
+        if is_of(&self.get(of)?.offsets(), generation) { found } else { Err(Error::LeaderUnavailable) }
     }
 
     /// Reads from this node's replica, if that has the records. The leader of `epoch` has reported a high watermark of
@@ -135,10 +135,10 @@ impl OwnPartitions {
         max_bytes: usize,
     ) -> Option<(Bytes, Offset)> {
         let replica =
-            self.registry.replica(of.id, of.partition).filter(|replica| replica.marks().has_records(epoch, to))?;
+            self.registry.replica(of.id, of.partition).filter(|replica| replica.offsets().has_records(epoch, to))?;
         let found = replica.read::<Bytes>(from, to, max_bytes, &self.in_flight).await.ok()??;
-        let found = replica.marks().has_records(epoch, to).then_some(found)?;
-        if replica.marks().role.refusal().is_some() {
+        let found = replica.offsets().has_records(epoch, to).then_some(found)?;
+        if replica.offsets().role.refusal().is_some() {
             metrics::counter!("tidegate_follower_read_bytes_total").increment(found.batches.len() as u64);
         }
         Some((found.batches, found.next))

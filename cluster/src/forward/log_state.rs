@@ -28,20 +28,20 @@ pub(crate) struct LogState {
 impl LogState {
     pub(super) fn of(partition: &Partition) -> Self {
         let log_start = partition.reader().log_start();
-        let marks = partition.marks();
-        let epoch = marks.role.epoch().unwrap_or(LeaderEpoch::ZERO);
+        let offsets = partition.offsets();
+        let epoch = offsets.role.epoch().unwrap_or(LeaderEpoch::ZERO);
         let mut epochs = partition.reader().epochs();
         if epochs.last().is_none_or(|(last, _)| *last < epoch) {
-            epochs.push((epoch, marks.role_start));
+            epochs.push((epoch, offsets.role_start));
         }
         Self {
             log_start,
-            high_watermark: marks.high_watermark,
-            is_end_unknown: marks.known_end().is_none(),
-            log_end: marks.log_end,
+            high_watermark: offsets.high_watermark,
+            is_end_unknown: offsets.known_end().is_none(),
+            log_end: offsets.log_end,
             epoch,
             size_bytes: partition.reader().size_bytes(),
-            repairs: marks.repairs,
+            repairs: offsets.repairs,
             epochs,
         }
     }

@@ -30,11 +30,11 @@ const NEW_LEADER_WAIT: Duration = Duration::from_secs(1);
 
 /// What happens if a partition has no leader that answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Patience {
+pub(crate) enum LeaderWait {
     /// It gets [`Error::LeaderUnavailable`], after up to [`NEW_LEADER_WAIT`] if the metadata names a leader.
-    None,
+    Brief,
     /// The request waits for a leader for some seconds.
-    Wait,
+    Full,
 }
 
 /// The log of a partition, for reading.
@@ -59,7 +59,7 @@ impl Logs {
 
     /// Describes logs, with one call to each leader. Every record that was acknowledged before is below
     /// [`LogState::known_end`].
-    pub(crate) async fn describe(&self, mut wanted: Vec<TopicPartition>, patience: Patience) -> LogStates {
+    pub(crate) async fn describe(&self, mut wanted: Vec<TopicPartition>, leader_wait: LeaderWait) -> LogStates {
         let mut states = LogStates::default();
         let mut retry = Retry::new();
         let handed_over = Instant::now() + NEW_LEADER_WAIT;
@@ -67,7 +67,7 @@ impl Logs {
             self.describe_once(wanted, &mut states).await;
             let missing = states.0.iter().filter(|(_, state)| matches!(state, Err(Error::LeaderUnavailable)));
             wanted = missing.map(|(partition, _)| partition.clone()).collect();
-            if patience == Patience::None {
+            if leader_wait == LeaderWait::Brief {
                 let has_leader = |partition: &TopicPartition| {
                     self.leaders.find(partition).is_ok_and(|of| self.leaders.of(&of).is_ok())
                 };
@@ -135,7 +135,7 @@ impl Logs {
         let states = if others.is_empty() {
             LogStates::default()
         } else {
-            Box::pin(self.describe(others, Patience::Wait)).await
+            Box::pin(self.describe(others, LeaderWait::Full)).await
         };
         wanted
             .iter()
@@ -157,7 +157,7 @@ impl Logs {
     /// # Errors
     /// Why it was not described.
     pub(crate) async fn follow(&self, partition: &TopicPartition) -> Result<Log, Error> {
-        let states = self.describe(vec![partition.clone()], Patience::Wait).await;
+        let states = self.describe(vec![partition.clone()], LeaderWait::Full).await;
         if self.leaders.is_alone() { self.described(partition, &states) } else { self.routed(partition, &states) }
     }
 
@@ -193,10 +193,10 @@ impl Log {
         }
     }
 
-    /// As [`Partition::marks`].
-    pub(crate) fn marks(&self) -> PartitionOffsets {
+    /// As [`Partition::offsets`].
+    pub(crate) fn offsets(&self) -> PartitionOffsets {
         match self {
-            Self::Local(partition) => partition.marks(),
+            Self::Local(partition) => partition.offsets(),
             Self::Routed(log) => *log.offsets.borrow(),
         }
     }
@@ -210,7 +210,7 @@ impl Log {
     }
 
     pub(crate) fn epoch(&self) -> LeaderEpoch {
-        self.marks().role.epoch().unwrap_or(LeaderEpoch::ZERO)
+        self.offsets().role.epoch().unwrap_or(LeaderEpoch::ZERO)
     }
 
     /// Whether the log outlasts its leaders, and has none in `image`.
@@ -223,7 +223,7 @@ impl Log {
     pub(crate) fn generation(&self) -> Option<(LeaderEpoch, u32)> {
         match self {
             Self::Local(partition) => {
-                Some(partition.marks()).and_then(|marks| Some((marks.role.epoch()?, marks.repairs)))
+                Some(partition.offsets()).and_then(|offsets| Some((offsets.role.epoch()?, offsets.repairs)))
             }
             Self::Routed(log) => log.offsets.has_changed().is_ok().then_some(log.generation),
         }
@@ -298,7 +298,7 @@ async fn read_elsewhere(
     leaders: &Leaders,
 ) -> Option<(Bytes, Offset)> {
     let of = leaders.find(partition.id()).ok()?;
-    let generation = (partition.epoch(), partition.marks().repairs);
+    let generation = (partition.epoch(), partition.offsets().repairs);
     let call = PartitionCall::Read { of: of.clone(), generation, from: range.start, to: range.end, max_bytes };
 
     let (batches, next) = leaders.read_from_followers(&of, &call).await?;

@@ -7,13 +7,13 @@ use serde::{Deserialize, Serialize};
 use tidegate_types::{GroupId, LeaderEpoch, MemberId, Offset, Timestamp, TopicId, TopicName, TopicPartition};
 
 use super::assignor::Assignment;
-use super::coordinator::{Coordinator, Step};
+use super::coordinator::{GroupCoordinator, Step};
 use super::cursor::CursorPosition;
 use super::log_record::GroupRecord;
 use super::member_state::Position;
-use super::membership::Presented;
+use super::membership::MemberEpoch;
 use super::offsets_by_topic::OffsetsByTopic;
-use super::state::{CommittedOffset, Group, Ownership, Subscription, partitions};
+use super::state::{CommittedOffset, Group, GroupSubscription, Ownership, partitions};
 use crate::error::CommitError;
 use crate::error::MemberError;
 use crate::security::principal::Principal;
@@ -68,7 +68,7 @@ pub struct MemberDescription {
     /// Its epoch.
     pub epoch: i32,
     /// What it has subscribed to.
-    pub subscription: Subscription,
+    pub subscription: GroupSubscription,
     /// Its partitions.
     pub assignment: Vec<TopicPartition>,
     /// Partitions that it has been asked to give up.
@@ -105,7 +105,7 @@ impl Group {
     }
 }
 
-impl Coordinator {
+impl GroupCoordinator {
     /// All groups of this coordinator, by name.
     pub(crate) fn list(&self) -> Vec<GroupSummary> {
         self.groups.iter().map(|(id, group)| summary(id, group)).collect()
@@ -188,7 +188,7 @@ impl Coordinator {
     pub(crate) fn commit_offsets(
         &mut self,
         step: &mut Step,
-        (id, member): (&GroupId, Option<&(MemberId, Presented)>),
+        (id, member): (&GroupId, Option<&(MemberId, MemberEpoch)>),
         commits: &[(TopicId, OffsetCommit)],
     ) -> Result<(), CommitError> {
         let wall = step.wall;

@@ -7,13 +7,13 @@ use serde::{Deserialize, Serialize};
 use tidegate_types::{GroupId, MemberId, PartitionIndex, TopicId, TopicName, TopicPartition};
 
 use super::admin::{GroupDescription, GroupSummary, OffsetCommit};
-use super::coordinator::{Coordinator, Step};
+use super::coordinator::{GroupCoordinator, Step};
 use super::cursor::CursorPosition;
-use super::member_state::{MemberState, Position, Silence};
-use super::membership::Presented;
+use super::member_state::{MemberState, MemberTimeout, Position};
+use super::membership::MemberEpoch;
 use super::offsets_by_topic::OffsetsByTopic;
 use super::owners::Addition;
-use super::state::Subscription;
+use super::state::GroupSubscription;
 use crate::error::Error;
 use crate::error::MemberError;
 use crate::forward::LogStates;
@@ -31,8 +31,8 @@ pub(crate) enum GroupCall {
     Join {
         group: GroupId,
         member: MemberId,
-        presented: Option<Presented>,
-        subscription: Subscription,
+        presented: Option<MemberEpoch>,
+        subscription: GroupSubscription,
         starts: Vec<(Position, TopicName)>,
         takes_over: bool,
         /// The user, from cluster version 6 on.
@@ -57,7 +57,8 @@ pub(crate) enum GroupCall {
         group: GroupId,
         member: MemberId,
         call: u64,
-        silence: Silence,
+        #[serde(rename = "silence")]
+        timeout: MemberTimeout,
     },
     Leave {
         group: GroupId,
@@ -67,7 +68,7 @@ pub(crate) enum GroupCall {
     },
     Commit {
         group: GroupId,
-        member: Option<(MemberId, Presented)>,
+        member: Option<(MemberId, MemberEpoch)>,
         commits: Vec<(TopicId, OffsetCommit)>,
         /// The user, from cluster version 6 on.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -94,7 +95,7 @@ pub(crate) enum GroupCall {
 /// The state that a member presents, and the positions that it acknowledges.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Progress {
-    pub(crate) presented: Presented,
+    pub(crate) presented: MemberEpoch,
     pub(crate) acknowledged: Vec<Position>,
     /// The logs of these positions. A coordinator calls no other node.
     pub(crate) logs: LogStates,
@@ -123,7 +124,7 @@ impl GroupCall {
     }
 }
 
-impl Coordinator {
+impl GroupCoordinator {
     /// Decides a call. [`GroupCall::News`] is answered at once.
     pub(crate) fn answer(&mut self, step: &mut Step, call: GroupCall) -> Result<GroupReply, Error> {
         Ok(match call {
@@ -144,8 +145,8 @@ impl Coordinator {
                 GroupReply::Member(self.progress(step, (&group, &member), &progress, wait)?.into())
             }
             GroupCall::News { .. } => GroupReply::Done,
-            GroupCall::EndCall { group, member, call, silence } => {
-                self.end_call(step, &group, &member, call, silence)?;
+            GroupCall::EndCall { group, member, call, timeout } => {
+                self.end_call(step, &group, &member, call, timeout)?;
                 GroupReply::Done
             }
             GroupCall::Leave { group, member, progress, holds } => {

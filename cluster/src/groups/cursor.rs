@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tidegate_types::{GroupId, LeaderEpoch, MemberId, Offset, PartitionIndex, TopicId};
 use uuid::Uuid;
 
-use super::membership::Presented;
+use super::membership::MemberEpoch;
 use super::state::CommittedOffset;
 use crate::cursor::{LogPosition, number, put, put_floor, seal, take, take_floor, unseal};
 use crate::error::InvalidCursor;
@@ -44,7 +44,7 @@ impl From<&CommittedOffset> for CursorPosition {
 /// A member's positions in its partitions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupCursor {
-    pub(crate) presented: Presented,
+    pub(crate) presented: MemberEpoch,
     pub(crate) positions: BTreeMap<(TopicId, PartitionIndex), CursorPosition>,
 }
 
@@ -125,7 +125,7 @@ impl GroupCursor {
             .filter(|(version, _)| [VERSION, VERSION_WITH_FLOORS].contains(version))
             .ok_or(InvalidCursor)?;
         let rest = &mut rest;
-        let presented = Presented { epoch: number(rest)?, revocation: number(rest)? };
+        let presented = MemberEpoch { epoch: number(rest)?, revocation: number(rest)? };
         let mut positions = BTreeMap::new();
         while !rest.is_empty() {
             let (topic, after) = rest.split_first_chunk::<16>().ok_or(InvalidCursor)?;
@@ -174,7 +174,7 @@ mod tests {
                 let position = CursorPosition::new(Offset::new(offset).unwrap(), epoch.map(LeaderEpoch::new));
                 ((TopicId::new(Uuid::from_u128(topic)), PartitionIndex::new(partition)), position)
             });
-            let cursor = GroupCursor { presented: Presented { epoch, revocation }, positions: positions.collect() };
+            let cursor = GroupCursor { presented: MemberEpoch { epoch, revocation }, positions: positions.collect() };
             let bytes = cursor.encode(&group, &member);
             prop_assert_eq!(GroupCursor::decode(&bytes, &group, &member), Ok(cursor));
             prop_assert_eq!(GroupCursor::decode(&bytes, &group, &MemberId::new("b").unwrap()), Err(InvalidCursor));

@@ -7,8 +7,8 @@ use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName};
 use tokio::sync::watch;
 
 use super::cursor::CursorPosition;
-use super::membership::Presented;
-use super::state::Subscription;
+use super::membership::MemberEpoch;
+use super::state::GroupSubscription;
 
 /// A position in a partition: the offset of the next record to read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,7 +35,7 @@ pub(crate) struct OwnedPartition {
 /// The answer to a member's call.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct MemberState {
-    pub(crate) presented: Presented,
+    pub(crate) presented: MemberEpoch,
     pub(crate) owned: Vec<OwnedPartition>,
     /// The acknowledged positions that were refused, because the member no longer has their partitions.
     pub(crate) rejected: Vec<Position>,
@@ -43,9 +43,9 @@ pub(crate) struct MemberState {
     /// node.
     #[serde(skip)]
     pub(crate) news: Option<watch::Receiver<()>>,
-    /// The number of this call, for [`Coordinator::end_call`](super::coordinator::Coordinator::end_call).
+    /// The number of this call, for [`GroupCoordinator::end_call`](super::coordinator::GroupCoordinator::end_call).
     pub(crate) call: u64,
-    pub(crate) subscription: Subscription,
+    pub(crate) subscription: GroupSubscription,
     /// The time until the log says that the member is idle; zero if it says so now. `None` before cluster version 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) idle_in: Option<Duration>,
@@ -54,7 +54,7 @@ pub(crate) struct MemberState {
 /// How long a member may be silent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Silence {
+pub(crate) enum MemberTimeout {
     /// The session timeout, after the wait that the request has asked for.
     Session { wait: Duration },
     /// The time for processing records.

@@ -14,14 +14,14 @@ use tidegate_types::{MemberId, TopicId, TopicName};
 
 use super::assignor::{Assignment, MemberInput, TopicInput, assign};
 use super::log_record::GroupRecord;
-use super::state::{Group, Ownership, Subscription, has, partitions};
+use super::state::{Group, GroupSubscription, Ownership, has, partitions};
 use crate::error::MemberError;
 use crate::metadata::image::MetadataImage;
 use tidegate_types::Assignor;
 
 /// What a member's request says of the member's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Presented {
+pub(crate) struct MemberEpoch {
     /// The epoch that the member knows.
     pub(crate) epoch: i32,
     /// The last revocation that the member has followed: it no longer uses the partitions of that revocation. 0 if
@@ -50,7 +50,7 @@ impl GroupChange<'_> {
     pub(crate) fn join(
         &mut self,
         member: &MemberId,
-        subscription: Subscription,
+        subscription: GroupSubscription,
         image: &MetadataImage,
     ) -> Result<(), MemberError> {
         self.succeed(member, &subscription)?;
@@ -70,8 +70,8 @@ impl GroupChange<'_> {
     pub(crate) fn resubscribe(
         &mut self,
         member: &MemberId,
-        presented: Presented,
-        subscription: Subscription,
+        presented: MemberEpoch,
+        subscription: GroupSubscription,
         image: &MetadataImage,
     ) -> Result<(), MemberError> {
         self.check(member, presented)?;
@@ -89,7 +89,7 @@ impl GroupChange<'_> {
     ///
     /// # Errors
     /// [`MemberError::Unknown`], [`MemberError::Fenced`].
-    pub(crate) fn call(&mut self, member: &MemberId, presented: Presented) -> Result<(), MemberError> {
+    pub(crate) fn call(&mut self, member: &MemberId, presented: MemberEpoch) -> Result<(), MemberError> {
         self.check(member, presented)?;
         self.reconcile(member, Some(presented));
         Ok(())
@@ -118,7 +118,7 @@ impl GroupChange<'_> {
     ///
     /// # Errors
     /// [`MemberError::InconsistentAssignor`].
-    pub(crate) fn take_over(&mut self, member: &MemberId, subscription: &Subscription) -> Result<(), MemberError> {
+    pub(crate) fn take_over(&mut self, member: &MemberId, subscription: &GroupSubscription) -> Result<(), MemberError> {
         let holder = self.instance(member, subscription).cloned();
         self.check_assignor([Some(member), holder.as_ref()], subscription.assignor)?;
         if let Some(holder) = holder {
@@ -128,7 +128,7 @@ impl GroupChange<'_> {
     }
 
     /// Another member with the same instance id.
-    fn instance(&self, member: &MemberId, subscription: &Subscription) -> Option<&MemberId> {
+    fn instance(&self, member: &MemberId, subscription: &GroupSubscription) -> Option<&MemberId> {
         let id = subscription.instance_id.as_ref()?;
         let mut others = self.group.subscriptions.iter().filter(|(other, _)| *other != member);
         others.find(|(_, other)| other.instance_id.as_ref() == Some(id)).map(|(other, _)| other)
@@ -136,7 +136,7 @@ impl GroupChange<'_> {
 
     /// Replaces the member that has left with the same instance id: the new one gets its share, so nobody else's
     /// partitions change.
-    fn succeed(&mut self, member: &MemberId, subscription: &Subscription) -> Result<(), MemberError> {
+    fn succeed(&mut self, member: &MemberId, subscription: &GroupSubscription) -> Result<(), MemberError> {
         let before = self.instance(member, subscription).cloned();
         if let Some(member) =
             before.as_ref().filter(|before| !self.group.ownerships.get(*before).is_some_and(Ownership::is_held))
@@ -160,7 +160,7 @@ impl GroupChange<'_> {
         self.emit(GroupRecord::Subscription { member: member(), value: None });
     }
 
-    pub(super) fn check(&self, member: &MemberId, presented: Presented) -> Result<(), MemberError> {
+    pub(super) fn check(&self, member: &MemberId, presented: MemberEpoch) -> Result<(), MemberError> {
         let ownership = self.group.ownerships.get(member).filter(|ownership| !ownership.is_held());
         let Some(ownership) = ownership else { return Err(MemberError::Unknown(member.clone())) };
         if ownership.accepts(presented.epoch) {
@@ -198,7 +198,7 @@ impl GroupChange<'_> {
     }
 
     /// Moves a member towards its target. `presented` is `None` if the member has just joined, and uses no partition.
-    fn reconcile(&mut self, member: &MemberId, presented: Option<Presented>) {
+    fn reconcile(&mut self, member: &MemberId, presented: Option<MemberEpoch>) {
         let before = self.group.ownerships.get(member).cloned().unwrap_or_default();
         let mut next = before.clone();
         if !next.revoking.is_empty() {
@@ -247,7 +247,7 @@ fn split(assigned: &Assignment, target: &Assignment) -> (Assignment, Assignment)
 
 /// The topics that a member reads now.
 pub(super) fn subscribed<'i>(
-    subscription: &Subscription,
+    subscription: &GroupSubscription,
     image: &'i MetadataImage,
     patterns: &mut HashMap<String, Vec<&'i TopicName>>,
 ) -> BTreeSet<TopicId> {
@@ -269,7 +269,7 @@ pub(super) fn subscribed<'i>(
         .collect()
 }
 
-impl Subscription {
+impl GroupSubscription {
     /// The topics that the subscription reads now.
     pub(crate) fn topic_ids(&self, image: &MetadataImage) -> BTreeSet<TopicId> {
         subscribed(self, image, &mut HashMap::new())

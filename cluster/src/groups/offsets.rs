@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use tidegate_types::{GroupId, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
 
-use super::coordinator::{Coordinator, Step};
+use super::coordinator::{GroupCoordinator, Step};
 use super::cursor::CursorPosition;
 use super::member_state::{Position, ResumeAt};
 use super::membership::GroupChange;
@@ -16,7 +16,7 @@ use super::state::{AwaitedTopic, CommittedOffset, GroupRecord};
 use crate::metadata::image::{MetadataImage, Topic};
 use crate::metadata::version;
 
-impl Coordinator {
+impl GroupCoordinator {
     /// The topics in which a group goes on, or reads all records: it has offsets there, or they were created while it
     /// had no members.
     pub(crate) fn known_topics(&self, group: &GroupId) -> HashSet<TopicId> {

@@ -5,8 +5,8 @@
 
 use tidegate_types::{GroupId, MemberId, PartitionIndex, TopicName};
 
-use super::coordinator::{Coordinator, Step};
-use super::state::{GROUP_BYTES, Group, GroupRecord, Subscription, offset_bytes};
+use super::coordinator::{GroupCoordinator, Step};
+use super::state::{GROUP_BYTES, Group, GroupRecord, GroupSubscription, offset_bytes};
 use crate::error::Error;
 use crate::security::principal::Principal;
 
@@ -15,7 +15,7 @@ use crate::security::principal::Principal;
 pub(super) struct Addition<'c> {
     /// `None` without accounts, and before cluster version 6.
     pub(super) caller: Option<Principal>,
-    pub(super) member: Option<(&'c MemberId, &'c Subscription)>,
+    pub(super) member: Option<(&'c MemberId, &'c GroupSubscription)>,
     /// Offsets, each with its metadata.
     pub(super) offsets: Vec<(&'c TopicName, PartitionIndex, &'c str)>,
 }
@@ -25,7 +25,9 @@ impl Addition<'_> {
     fn bytes(&self, group: &Group) -> usize {
         let mut more = if group.is_deleted() { GROUP_BYTES } else { 0 };
         if let Some((member, subscription)) = self.member {
-            more += subscription.bytes().saturating_sub(group.subscriptions.get(member).map_or(0, Subscription::bytes));
+            more += subscription
+                .bytes()
+                .saturating_sub(group.subscriptions.get(member).map_or(0, GroupSubscription::bytes));
         }
         for &(topic, partition, metadata) in &self.offsets {
             let before =
@@ -43,7 +45,7 @@ impl Addition<'_> {
     }
 }
 
-impl Coordinator {
+impl GroupCoordinator {
     /// Runs `store` if the group's owner has room for what it adds.
     ///
     /// # Errors

@@ -19,7 +19,7 @@ const TEXT_BYTES: usize = 48;
 
 /// What a member has subscribed to, and its time limits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Subscription {
+pub struct GroupSubscription {
     /// The name of the instance. A member that joins with it gets the partitions of the one that has left.
     pub instance_id: Option<String>,
     /// The rack of the client.
@@ -44,7 +44,7 @@ pub struct Subscription {
     pub join_id: Option<String>,
 }
 
-impl Subscription {
+impl GroupSubscription {
     /// About the memory of its member, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         let texts = self.topics.iter().map(TopicName::as_str).chain(self.topic_regex.as_deref());
@@ -150,7 +150,7 @@ pub(crate) enum GroupRecord {
     /// The group's epoch, and the user that owns the group.
     Epoch { value: Option<i32>, owner: Option<Principal> },
     /// What a member has subscribed to.
-    Subscription { member: MemberId, value: Option<Subscription> },
+    Subscription { member: MemberId, value: Option<GroupSubscription> },
     /// The epoch for which the targets were computed, and the topics that the group awaits.
     TargetEpoch { value: Option<i32>, awaited: AwaitedTopics },
     /// The partitions that a member is to get.
@@ -167,7 +167,7 @@ pub(crate) struct Group {
     /// The epoch for which `targets` were computed.
     pub(super) target_epoch: i32,
     /// The members.
-    pub(super) subscriptions: BTreeMap<MemberId, Subscription>,
+    pub(super) subscriptions: BTreeMap<MemberId, GroupSubscription>,
     /// The partitions that each member is to get.
     pub(super) targets: BTreeMap<MemberId, Assignment>,
     /// The partitions that each member has.
@@ -213,8 +213,8 @@ impl Group {
                 self.principal.clone_from(owner);
             }
             GroupRecord::Subscription { member, value } => {
-                self.entry_bytes -= self.subscriptions.get(member).map_or(0, Subscription::bytes);
-                self.entry_bytes += value.as_ref().map_or(0, Subscription::bytes);
+                self.entry_bytes -= self.subscriptions.get(member).map_or(0, GroupSubscription::bytes);
+                self.entry_bytes += value.as_ref().map_or(0, GroupSubscription::bytes);
                 set(&mut self.subscriptions, member.clone(), value.as_ref());
             }
             GroupRecord::TargetEpoch { value, awaited } => {
@@ -262,7 +262,7 @@ impl Group {
     }
 
     /// Whether the member is active, and has joined with this very request.
-    pub(super) fn has_joined(&self, member: &MemberId, subscription: &Subscription) -> bool {
+    pub(super) fn has_joined(&self, member: &MemberId, subscription: &GroupSubscription) -> bool {
         let is_active = self.ownerships.get(member).is_some_and(|ownership| !ownership.is_held());
         is_active && subscription.join_id.is_some() && self.subscriptions.get(member) == Some(subscription)
     }

@@ -36,7 +36,7 @@ impl Partition {
         in_flight: &Admission,
     ) -> Result<Option<Found<T>>, Error> {
         let found = read::<T>(&self.reader, from, to, max_bytes, in_flight).await;
-        let has_others = !self.marks().is_sole_replica();
+        let has_others = !self.offsets().is_sole_replica();
         let found = if has_others { self.verified(found)? } else { found? };
         Ok(found.map(|(batches, next)| Found {
             is_verified: has_others && batches.in_memory().is_some(),
@@ -51,7 +51,7 @@ impl Partition {
     /// # Errors
     /// The disk's.
     pub(crate) async fn verify(&self, from: Offset, max_bytes: usize) -> Result<Option<(Bytes, Offset)>, Error> {
-        self.verified(find(&self.reader, from, self.marks().log_end, max_bytes).await)
+        self.verified(find(&self.reader, from, self.offsets().log_end, max_bytes).await)
     }
 
     fn verified<T: Batches>(&self, found: Result<Option<(T, Offset)>, Error>) -> Result<Option<(T, Offset)>, Error> {

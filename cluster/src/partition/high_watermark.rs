@@ -12,7 +12,7 @@ use tidegate_types::topic_config::Durability;
 use tidegate_types::{LeaderEpoch, NodeId, Offset};
 use tokio::time::Instant;
 
-use super::replication::in_sync::{FollowerMarks, InSync, LeaderMarks, Proposal, Review};
+use super::replication::in_sync::{FollowerOffsets, InSync, LeaderMarks, Proposal, Review};
 use super::role::{Assignment, FollowerReport, OnlineNode, RoleChange};
 use crate::peer::replication::LogEnds;
 
@@ -38,7 +38,7 @@ pub(crate) struct PartitionOffsets {
     /// Whether this node leads, and [`Assignment::is_short`] holds.
     pub(crate) is_short: bool,
     /// `None` unless this node leads the partition and has followers.
-    pub(crate) followers: Option<FollowerMarks>,
+    pub(crate) followers: Option<FollowerOffsets>,
 }
 
 impl PartitionOffsets {
@@ -216,7 +216,7 @@ impl HighWatermark {
     pub(super) fn offsets(&self) -> PartitionOffsets {
         let is_leading = matches!(self.offsets.role, RoleChange::Leading { .. });
         PartitionOffsets {
-            followers: self.followers.marks(self.durability, self.offsets.role_start).filter(|_| is_leading),
+            followers: self.followers.offsets(self.durability, self.offsets.role_start).filter(|_| is_leading),
             is_short: is_leading && self.offsets.is_short,
             ..self.offsets
         }

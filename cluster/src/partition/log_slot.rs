@@ -19,7 +19,7 @@ pub(super) enum Done {
 /// The log as it comes back, what was done with it, and the result of the sync after that, if there was one.
 pub(super) type Returned = (Box<PartitionLog>, Done, Result<(), tidegate_storage::Error>);
 
-pub(super) enum LogState {
+pub(super) enum LogSlot {
     Idle(Box<PartitionLog>),
     /// A disk thread has the log, and sends it back.
     Busy(oneshot::Receiver<Returned>),
@@ -27,7 +27,7 @@ pub(super) enum LogState {
     Lost,
 }
 
-impl LogState {
+impl LogSlot {
     /// Gives the log to a disk thread. With `sync`, the log is synced after the job.
     pub(super) fn submit(
         disk: &DiskPool,

@@ -27,7 +27,7 @@ use super::directory_tasks::DirectoryTasks;
 use super::disk_faults::DiskFaults;
 use super::high_watermark::PartitionOffsets;
 use super::leader::{Leader, LeaderContext};
-use super::log_slot::{Done, LogState, Returned};
+use super::log_slot::{Done, LogSlot, Returned};
 use super::mailbox::{LogJob, Message, finish_tasks, refuse};
 use super::replication::hand_over::HandOver;
 use super::replication::in_sync::Review;
@@ -43,7 +43,7 @@ pub(super) struct LogTask {
     topic: TopicId,
     context: PartitionContext,
     config: watch::Receiver<TopicConfig>,
-    log: LogState,
+    log: LogSlot,
     reader: LogReader,
     /// Notified when a sync has ended that has run beside the log.
     synced: Arc<Notify>,
@@ -84,7 +84,7 @@ impl LogTask {
             context,
             config,
             reader: log.reader(),
-            log: LogState::Idle(Box::new(log)),
+            log: LogSlot::Idle(Box::new(log)),
             synced: Arc::default(),
             jobs: VecDeque::new(),
             leader,
@@ -105,19 +105,19 @@ impl LogTask {
     pub(super) async fn run(mut self, mut inbox: mpsc::Receiver<Message>) {
         loop {
             self.start_next_job();
-            let is_busy = matches!(self.log, LogState::Busy(_));
+            let is_busy = matches!(self.log, LogSlot::Busy(_));
             if !is_busy && !self.closing.is_empty() {
                 break;
             }
             let review_at = self.review_in_sync();
             let wake_at = match &self.log {
-                LogState::Idle(log) => {
+                LogSlot::Idle(log) => {
                     [self.next_wake_up(log), review_at, self.hand_over.deadline()].into_iter().flatten().min()
                 }
-                LogState::Busy(_) => self.stall_at(),
-                LogState::Lost => None,
+                LogSlot::Busy(_) => self.stall_at(),
+                LogSlot::Lost => None,
             };
-            let is_unsynced = matches!(&self.log, LogState::Idle(log) if log.synced_end() < log.log_end());
+            let is_unsynced = matches!(&self.log, LogSlot::Idle(log) if log.synced_end() < log.log_end());
             tokio::select! {
                 biased;
                 done = self.log.returned(), if is_busy => self.finish_job(done),
@@ -194,20 +194,20 @@ impl LogTask {
                 self.update_offsets();
             }
         }
-        match std::mem::replace(&mut self.log, LogState::Lost) {
-            LogState::Idle(log) => self.log = self.next_job(log),
-            busy @ LogState::Busy(_) => self.log = busy,
-            LogState::Lost => self.refuse_all(),
+        match std::mem::replace(&mut self.log, LogSlot::Lost) {
+            LogSlot::Idle(log) => self.log = self.next_job(log),
+            busy @ LogSlot::Busy(_) => self.log = busy,
+            LogSlot::Lost => self.refuse_all(),
         }
     }
 
     /// Gives the log to a disk thread, if there is something to do.
-    fn next_job(&mut self, mut log: Box<PartitionLog>) -> LogState {
+    fn next_job(&mut self, mut log: Box<PartitionLog>) -> LogSlot {
         let instant = Instant::now();
         self.take_role(instant);
         let is_due = self.next_wake_up(&log).is_some_and(|at| at <= instant);
         if !is_due && self.jobs.is_empty() && !self.leader.has_work() {
-            return LogState::Idle(log);
+            return LogSlot::Idle(log);
         }
         let now = self.context.clock.moment();
         let config = self.config.borrow().clone();
@@ -216,11 +216,11 @@ impl LogTask {
         // A log that is being closed is repaired by the next start.
         if self.closing.is_empty() && self.faults.repair_at().is_some_and(|at| at <= instant) {
             self.faults.clear_schedule();
-            return LogState::submit(&self.context.disk, log, None, move |log| Done::Repaired(log.mend(now)));
+            return LogSlot::submit(&self.context.disk, log, None, move |log| Done::Repaired(log.mend(now)));
         }
         if let Some(job) = self.jobs.pop_front() {
             let sync = job.synced.map(|append| append.mode(&log));
-            return LogState::submit(&self.context.disk, log, sync, |log| Done::Job((job.run)(Some(log))));
+            return LogSlot::submit(&self.context.disk, log, sync, |log| Done::Job((job.run)(Some(log))));
         }
         let image = Arc::clone(&self.context.metadata.borrow().image);
         let context = LeaderContext {
@@ -237,14 +237,14 @@ impl LogTask {
         let may_overlap = config.durability == Durability::Fsync && self.closing.is_empty() && self.is_sole_replica();
         let needs_sync = self.leader.needs_sync() && !(may_overlap && log.is_syncing());
         if write.is_empty() && !(log.is_writable() && (is_flush_due || needs_sync)) {
-            return LogState::Idle(log);
+            return LogSlot::Idle(log);
         }
         let unsynced_records = write.end().since(log.synced_end());
         let sync = config.durability == Durability::Fsync || unsynced_records >= config.flush_records || is_flush_due;
         let counts = self.context.counts.clone();
         // Also after a failed write, because the records before it may need the sync.
         let sync = sync.then(|| write.mode(&log, may_overlap.then_some(&self.synced)));
-        LogState::submit(&self.context.disk, log, sync, move |log| {
+        LogSlot::submit(&self.context.disk, log, sync, move |log| {
             let result = write.run(log, &counts);
             Done::Written(write, result)
         })
@@ -271,7 +271,7 @@ impl LogTask {
     fn finish_job(&mut self, done: Option<Returned>) {
         let Some((mut log, done, synced)) = done else {
             // The disk thread panicked. What it has written is not known.
-            self.log = LogState::Lost;
+            self.log = LogSlot::Lost;
             return;
         };
         let has_detached_failed = log.take_detached_syncs().is_err();
@@ -301,7 +301,7 @@ impl LogTask {
         if let Some((reply, synced)) = reply {
             reply(synced.map_err(Error::from));
         }
-        self.log = LogState::Idle(log);
+        self.log = LogSlot::Idle(log);
     }
 
     fn finish_repair(&mut self, log: &PartitionLog, result: &Result<(), tidegate_storage::Error>) {
@@ -321,7 +321,7 @@ impl LogTask {
 
     fn apply_config(&mut self) {
         let config = self.config.borrow_and_update().clone();
-        if let LogState::Idle(log) = &mut self.log {
+        if let LogSlot::Idle(log) = &mut self.log {
             log.set_config(LogConfig::from(&config));
         }
         self.leader.set_durability(config.durability);
@@ -373,15 +373,15 @@ impl LogTask {
     async fn close(&mut self) {
         self.tasks.finish().await;
         self.memory.clear();
-        let result = match std::mem::replace(&mut self.log, LogState::Lost) {
-            LogState::Idle(mut log) => {
+        let result = match std::mem::replace(&mut self.log, LogSlot::Lost) {
+            LogSlot::Idle(mut log) => {
                 // The wall clock may have jumped since the last append.
                 log.advance_producers(self.context.clock.moment(), i64::MAX);
                 let (sender, closed) = oneshot::channel();
                 self.context.disk.submit(move || _ = sender.send(log.close().map_err(Error::from)));
                 closed.await.unwrap_or(Err(Error::LeaderUnavailable))
             }
-            LogState::Busy(_) | LogState::Lost => Err(Error::LeaderUnavailable),
+            LogSlot::Busy(_) | LogSlot::Lost => Err(Error::LeaderUnavailable),
         };
         for reply in self.closing.drain(..) {
             let _ = reply.send(result.clone());

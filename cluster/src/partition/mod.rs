@@ -162,16 +162,16 @@ impl Partition {
 
     /// The leader epoch.
     pub(crate) fn epoch(&self) -> LeaderEpoch {
-        self.marks().role.epoch().unwrap_or(LeaderEpoch::ZERO)
+        self.offsets().role.epoch().unwrap_or(LeaderEpoch::ZERO)
     }
 
     /// Where a reader continues that had reached `next` during leader epoch `epoch`. If the log has lost its end since
     /// then, other records have taken those offsets, and the result is the first of them.
     pub(crate) fn resume_at(&self, next: Offset, epoch: Option<LeaderEpoch>) -> Offset {
-        let marks = self.marks();
-        let ended = epoch.filter(|epoch| Some(*epoch) < marks.role.epoch());
-        let end = ended.map(|epoch| self.reader.first_offset_after(epoch).unwrap_or(marks.role_start));
-        next.min(end.unwrap_or(marks.log_end))
+        let offsets = self.offsets();
+        let ended = epoch.filter(|epoch| Some(*epoch) < offsets.role.epoch());
+        let end = ended.map(|epoch| self.reader.first_offset_after(epoch).unwrap_or(offsets.role_start));
+        next.min(end.unwrap_or(offsets.log_end))
     }
 
     pub(crate) fn reader(&self) -> &LogReader {
@@ -193,7 +193,7 @@ impl Partition {
     }
 
     /// The current offsets.
-    pub(crate) fn marks(&self) -> PartitionOffsets {
+    pub(crate) fn offsets(&self) -> PartitionOffsets {
         *self.offsets.borrow()
     }
 
@@ -253,7 +253,7 @@ impl Partition {
         }
 
         match ids.iter().find_map(|id| self.keys.find(*id)) {
-            Some(key) if key.offset >= self.marks().high_watermark => Err(Error::LeaderUnavailable),
+            Some(key) if key.offset >= self.offsets().high_watermark => Err(Error::LeaderUnavailable),
             found => Ok(found.map(|key| key.id)),
         }
     }

@@ -39,7 +39,7 @@ impl Partition {
         before: u64,
         turn: OwnedSemaphorePermit,
     ) -> Result<Offset, Error> {
-        let role = self.marks().role;
+        let role = self.offsets().role;
         let mut offsets = self.watch();
         if role.refusal().is_some() {
             return Err(Error::LeaderUnavailable);

@@ -36,7 +36,7 @@ impl PartitionRegistry {
 
         let mut current = SavedOffsets::default();
         for partition in topics.values().flat_map(|open| open.slots.values()).filter_map(Slot::partition) {
-            let offsets = partition.marks();
+            let offsets = partition.offsets();
             current.synced_ends.insert(partition.id().clone(), offsets.synced_end);
             if has_reported_losses {
                 current.high_watermarks.insert(partition.id().clone(), offsets.high_watermark);

@@ -45,7 +45,7 @@ impl PartitionRegistry {
             }
             let policy = CompactionPolicy::from(&candidate.topic.config);
             let ratio =
-                candidate.partition.compactor().look(&policy, candidate.partition.marks().high_watermark, now)?;
+                candidate.partition.compactor().look(&policy, candidate.partition.offsets().high_watermark, now)?;
             Some((ratio, candidate))
         };
         let mut dirty: Vec<(DirtyRatio, Candidate)> = candidates.into_iter().filter_map(dirty_ratio).collect();
@@ -70,7 +70,7 @@ impl PartitionRegistry {
         };
         let run = CompactionRun {
             policy: CompactionPolicy { tombstones_from, ..CompactionPolicy::from(&topic.config) },
-            high_watermark: candidate.partition.marks().high_watermark,
+            high_watermark: candidate.partition.offsets().high_watermark,
             now: self.context.clock.moment(),
             map_bytes: self.config.compaction_memory,
             io_bytes_per_second: self.config.compaction_bytes_per_second,
@@ -102,7 +102,7 @@ impl PartitionRegistry {
             Err(CompactionFailure { error, is_transient: false }) => {
                 tracing::error!(%partition, %error, "not compacted any more until the node is restarted");
                 self.faults.reporter(topic.id, partition.clone()).raise(FaultKind::CompactionFailed, error.to_string());
-                if !candidate.partition.marks().is_sole_replica() {
+                if !candidate.partition.offsets().is_sole_replica() {
                     candidate.partition.note_damage(&error.into());
                 }
             }

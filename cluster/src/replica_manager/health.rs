@@ -44,7 +44,7 @@ impl PartitionRegistry {
                     continue;
                 };
                 let resigned = RoleChange::Following { leader: None, epoch: state.leader_epoch };
-                let has_resigned = slot.partition().is_some_and(|partition| partition.marks().role == resigned);
+                let has_resigned = slot.partition().is_some_and(|partition| partition.offsets().role == resigned);
                 let has_fault = |kind| self.faults.has(kind, *id, *index);
                 // A stalled or full log has all records, which the others must be enough to replace.
                 let is_spared = state.in_sync.len() > state.in_sync_min(&open.topic.config)
@@ -74,8 +74,8 @@ impl PartitionRegistry {
         let topics = self.topics.load();
         let slots = topics.iter().flat_map(|(id, open)| open.slots.iter().map(|(index, slot)| ((*id, *index), slot)));
         let ends = slots.filter_map(|(id, slot)| {
-            let marks = slot.partition()?.marks();
-            Some((id, marks.log_end, marks.followers?.slowest_end))
+            let offsets = slot.partition()?.offsets();
+            Some((id, offsets.log_end, offsets.followers?.slowest_end))
         });
         let (records, time) = lag.sample(ends, tokio::time::Instant::now());
         metrics::gauge!("tidegate_replica_lag_max_records").set(records as f64);

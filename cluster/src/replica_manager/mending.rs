@@ -40,7 +40,7 @@ impl PartitionRegistry {
 
             if let Some(partition) = slot.partition() {
                 // A former leader is still handing over.
-                if partition.marks().role.refusal().is_none() {
+                if partition.offsets().role.refusal().is_none() {
                     continue;
                 }
                 self.replace_slot(id, Slot::Failed(Error::LeaderUnavailable));
@@ -129,7 +129,7 @@ impl PartitionRegistry {
 
     /// Verifies the acknowledged records of a log, up to the first damage.
     async fn scan(&self, partition: &Partition) {
-        let end = partition.marks().high_watermark;
+        let end = partition.offsets().high_watermark;
         let mut next = partition.reader().log_start();
         while next < end {
             let Ok(found) = partition.verify(next, SCAN_STEP_BYTES).await else { return };

@@ -183,7 +183,7 @@ impl PartitionRegistry {
     /// not lead yet.
     pub(crate) fn get(&self, topic: TopicId, partition: PartitionIndex) -> Result<Arc<Partition>, Error> {
         match self.topics.load().get(&topic).and_then(|open| open.slots.get(&partition)) {
-            Some(Slot::Open(partition)) if partition.marks().is_serving() => Ok(Arc::clone(partition)),
+            Some(Slot::Open(partition)) if partition.offsets().is_serving() => Ok(Arc::clone(partition)),
             Some(Slot::Open(_)) | None => Err(Error::LeaderUnavailable),
             Some(Slot::Failed(error)) => Err(error.clone()),
         }

@@ -17,7 +17,7 @@ impl PartitionRegistry {
         for LogReport { partition: (topic, index), tip, .. } in self.missing_reports(image) {
             if let Some(partition) = self.replica(topic, index).filter(|_| tip.is_some_and(|tip| tip.end > 0)) {
                 // Damage raises a fault.
-                let _ = partition.verify(partition.marks().log_end.saturating_sub(1), 1).await;
+                let _ = partition.verify(partition.offsets().log_end.saturating_sub(1), 1).await;
             }
         }
         self.missing_reports(image)
@@ -34,9 +34,9 @@ impl PartitionRegistry {
             let leader_epoch = state.leader_epoch;
             let tip = match topics.get(&topic.id)?.slots.get(&index)?.partition() {
                 Some(partition) => {
-                    let marks = Some(partition.marks())
+                    let offsets = Some(partition.offsets())
                         .filter(|now| now.role == RoleChange::Following { leader: None, epoch: leader_epoch })?;
-                    Some(LogTip::below(marks.log_end, &partition.reader().epochs()))
+                    Some(LogTip::below(offsets.log_end, &partition.reader().epochs()))
                 }
                 None => None,
             };

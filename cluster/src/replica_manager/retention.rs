@@ -37,7 +37,7 @@ impl PartitionRegistry {
     /// time.
     pub(crate) async fn apply_retention(&self) {
         for (topic, partition) in self.all_open() {
-            let offsets = partition.marks();
+            let offsets = partition.offsets();
             let policy = RetentionPolicy::from(&topic.config);
             // A follower removes what its leader has removed.
             let is_leader = matches!(offsets.role, RoleChange::Leading { .. });

@@ -38,7 +38,7 @@ impl PartitionRegistry {
         let topics = self.topics.load();
         let slots = topics.iter().filter(|(_, open)| open.topic.name == *topic);
         let slots = slots.flat_map(|(id, open)| open.slots.iter().map(|(index, slot)| ((*id, *index), slot)));
-        slots.filter_map(|(key, slot)| Some((key, slot.partition()?.marks()))).collect()
+        slots.filter_map(|(key, slot)| Some((key, slot.partition()?.offsets()))).collect()
     }
 }
 

@@ -33,7 +33,7 @@ struct Calls {
 
 /// One session. Dropping it ends its calls.
 #[derive(Debug)]
-pub(super) struct Session {
+pub(super) struct FetchSession {
     follower: OnlineNode,
     calls: Mutex<Calls>,
     /// Wakes up the exchange that waits.
@@ -42,14 +42,14 @@ pub(super) struct Session {
 
 /// The current session of each follower.
 #[derive(Debug, Default)]
-pub(super) struct Sessions(Mutex<BTreeMap<NodeId, (SessionId, Arc<Session>)>>);
+pub(super) struct Sessions(Mutex<BTreeMap<NodeId, (SessionId, Arc<FetchSession>)>>);
 
 impl Sessions {
     /// Finds or begins a session; `None` if the follower has a later one.
-    pub(super) fn get(&self, follower: NodeId, id: SessionId) -> Option<Arc<Session>> {
+    pub(super) fn get(&self, follower: NodeId, id: SessionId) -> Option<Arc<FetchSession>> {
         let mut sessions = self.0.lock();
         if sessions.get(&follower).is_none_or(|(known, _)| *known < id) {
-            let session = Session {
+            let session = FetchSession {
                 follower: (follower, id.online_since),
                 calls: Mutex::default(),
                 changes: watch::Sender::new(()),
@@ -65,7 +65,7 @@ impl Sessions {
     }
 }
 
-impl Session {
+impl FetchSession {
     /// Takes a call. `partition` is `None` if it is not open on this node.
     pub(super) fn add(self: &Arc<Self>, call: u64, request: ReplicaRequest, partition: Option<Arc<Partition>>) {
         let session = Arc::downgrade(self);

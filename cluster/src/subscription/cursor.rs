@@ -41,7 +41,7 @@ impl Cursor {
         max_offsets: Option<u64>,
         leaders: &Leaders,
     ) -> Result<Option<Fetched<T>>, Error> {
-        let offsets = self.partition.marks();
+        let offsets = self.partition.offsets();
         // The log start is taken before the read: the records lie above it, whatever is trimmed meanwhile.
         let before = self.without_batches(offsets);
         let end = bound.end(offsets);

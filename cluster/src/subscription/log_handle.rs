@@ -157,17 +157,17 @@ impl LogHandle {
     /// [`Error::LeaderUnavailable`] if the log has another version now.
     pub fn readable(&self) -> Result<Range<Offset>, Error> {
         let start = self.partition.log_start();
-        let marks = self.partition.marks();
+        let offsets = self.partition.offsets();
         if self.partition.generation() != Some((self.version.epoch, self.version.repairs)) {
             return Err(self.explain(Error::LeaderUnavailable));
         }
-        Ok(start..marks.high_watermark)
+        Ok(start..offsets.high_watermark)
     }
 
     /// The high watermark, if all acknowledged records are below it. A new leader with too few replicas may not know
     /// that.
     pub fn known_end(&self) -> Option<Offset> {
-        self.partition.marks().known_end()
+        self.partition.offsets().known_end()
     }
 
     /// The offset that `position` means now. An offset below the log start stays as it is, so that the reader can

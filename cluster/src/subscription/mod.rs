@@ -72,7 +72,7 @@ impl Subscription {
         let mut changes = PartitionChanges::default();
         for (partition, position) in from {
             changes.add(cursors.len(), &partition);
-            let end = bound.end(partition.marks());
+            let end = bound.end(partition.offsets());
             let next = resolve(&partition, position, reset, end, context.clock.wall()).await;
             let next = next.map_err(|error| FetchError::of(&partition, context.explain(&partition, error)))?;
             cursors.push(Cursor::new(partition, next, position));
@@ -145,7 +145,7 @@ impl Subscription {
             Err(FetchError { error: Error::Draining, .. }) => None,
             fetched => fetched?.pop(),
         };
-        Ok(fetched.unwrap_or_else(|| self.cursors[0].without_batches(self.cursors[0].partition.marks())))
+        Ok(fetched.unwrap_or_else(|| self.cursors[0].without_batches(self.cursors[0].partition.offsets())))
     }
 
     /// Reads once, and returns one entry for each partition: first those that were read, in turn, then the others
@@ -160,7 +160,7 @@ impl Subscription {
         };
         let mut others: HashMap<_, _> = self.cursors.iter().map(|cursor| (cursor.partition.id(), cursor)).collect();
         each.iter().for_each(|fetched| _ = others.remove(&fetched.partition));
-        each.extend(others.into_values().map(|cursor| cursor.without_batches(cursor.partition.marks())));
+        each.extend(others.into_values().map(|cursor| cursor.without_batches(cursor.partition.offsets())));
         Ok(each)
     }
 
@@ -249,7 +249,7 @@ impl Subscription {
         #[cfg(test)]
         self.checks.push(index);
         let cursor = &mut self.cursors[index];
-        let offsets = cursor.partition.marks();
+        let offsets = cursor.partition.offsets();
         let log_start = cursor.partition.log_start();
         let end = self.bound.end(offsets);
         if cursor.next > offsets.log_end && cursor.position == StartPosition::Earliest {

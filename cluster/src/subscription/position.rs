@@ -70,8 +70,8 @@ pub struct OffsetAnswer {
 /// # Errors
 /// The disk's, or [`Error::LeaderUnavailable`] if the answer depends on an end that the leader does not know.
 pub(crate) async fn answer(partition: &Log, query: Option<OffsetQuery>) -> Result<OffsetAnswer, Error> {
-    let marks = partition.marks();
-    let latest = marks.high_watermark;
+    let offsets = partition.offsets();
+    let latest = offsets.high_watermark;
     let earliest = partition.log_start();
     let answer = match query {
         None => None,
@@ -81,7 +81,7 @@ pub(crate) async fn answer(partition: &Log, query: Option<OffsetQuery>) -> Resul
         Some(OffsetQuery::Timestamp(millis)) => find(partition, Search::Timestamp(millis), latest).await?,
     };
     // The answer may be above the high watermark.
-    if marks.known_end().is_none() && query.is_some() && (query == Some(OffsetQuery::Latest) || answer.is_none()) {
+    if offsets.known_end().is_none() && query.is_some() && (query == Some(OffsetQuery::Latest) || answer.is_none()) {
         return Err(Error::LeaderUnavailable);
     }
     Ok(OffsetAnswer { earliest, latest, last_stable: latest, leader_epoch: partition.epoch(), answer })
@@ -101,8 +101,9 @@ pub(crate) async fn resolve(
 ) -> Result<Offset, Error> {
     let log_start = partition.log_start();
     // A reader at `latest` gets no record of an earlier leader, even if the new one has yet to make it readable.
-    let latest =
-        || Some(partition.marks()).filter(|marks| marks.known_end().is_none()).map_or(end, |marks| marks.log_end);
+    let latest = || {
+        Some(partition.offsets()).filter(|offsets| offsets.known_end().is_none()).map_or(end, |offsets| offsets.log_end)
+    };
     let requested = match position {
         StartPosition::Earliest => return Ok(log_start),
         StartPosition::Latest => return Ok(latest()),
@@ -112,9 +113,9 @@ pub(crate) async fn resolve(
     };
     let reason = match Offset::new(requested) {
         Some(offset) if offset < log_start => RangeReason::Trimmed,
-        Some(offset) if offset <= partition.marks().log_end => return Ok(offset),
+        Some(offset) if offset <= partition.offsets().log_end => return Ok(offset),
         // A former leader has removed its last records, and has not copied those of the new one yet.
-        _ if matches!(partition, Log::Local(local) if !local.marks().is_serving()) => {
+        _ if matches!(partition, Log::Local(local) if !local.offsets().is_serving()) => {
             return Err(Error::LeaderUnavailable);
         }
         _ => RangeReason::Future,

@@ -89,7 +89,7 @@ async fn changing_to_fsync_syncs_written_records() {
     let config = BTreeMap::from([("durability".to_owned(), Some("fsync".to_owned()))]);
     node.gateway.alter_topic("t", TopicChange { partitions: None, config }).await.unwrap();
     let partition = node.broker.partition(&node.broker.topic("t").unwrap(), PartitionIndex::new(0)).unwrap();
-    partition.watch().wait_for(|marks| marks.synced_end == Offset::new(1).unwrap()).await.unwrap();
+    partition.watch().wait_for(|offsets| offsets.synced_end == Offset::new(1).unwrap()).await.unwrap();
     let node = node.crash(Crash::LoseAll).await;
     assert_eq!(node.read_all(&topic).await, ["v"]);
     node.stop().await;
@@ -101,13 +101,17 @@ async fn records_are_synced_after_flush_ms() {
     let node = Node::start(Faulty::new()).await;
     let timed = node.topic("timed", &[("durability", "replicated"), ("flush.ms", "40")]).await;
     let never = node.topic("never", &[("durability", "replicated")]).await;
-    let synced = |topic: &Topic| node.broker.partition(topic, PartitionIndex::new(0)).unwrap().marks().synced_end.get();
+    let synced =
+        |topic: &Topic| node.broker.partition(topic, PartitionIndex::new(0)).unwrap().offsets().synced_end.get();
     node.produce(&never, &["a"]).await.unwrap();
     for round in 1..=3 {
         node.produce(&timed, &["a"]).await.unwrap();
         let partition = node.broker.partition(&timed, PartitionIndex::new(0)).unwrap();
-        let mut marks = partition.watch();
-        tokio::time::timeout(LONG, marks.wait_for(|marks| marks.synced_end.get() == round)).await.unwrap().unwrap();
+        let mut offsets = partition.watch();
+        tokio::time::timeout(LONG, offsets.wait_for(|offsets| offsets.synced_end.get() == round))
+            .await
+            .unwrap()
+            .unwrap();
     }
     // A refused append does not delay the sync.
     node.produce(&timed, &["a"]).await.unwrap();
@@ -115,7 +119,10 @@ async fn records_are_synced_after_flush_ms() {
     assert!(node.produce(&timed, &[&"b".repeat(5_000)]).await.is_err());
     node.disk.set_plan(FaultPlan::default());
     let partition = node.broker.partition(&timed, PartitionIndex::new(0)).unwrap();
-    tokio::time::timeout(LONG, partition.watch().wait_for(|marks| marks.synced_end.get() == 4)).await.unwrap().unwrap();
+    tokio::time::timeout(LONG, partition.watch().wait_for(|offsets| offsets.synced_end.get() == 4))
+        .await
+        .unwrap()
+        .unwrap();
     let syncs = node.disk.syncs();
     assert_eq!((synced(&timed), synced(&never)), (4, 0));
     tokio::time::sleep(Duration::from_millis(120)).await;

@@ -36,7 +36,7 @@ impl Node {
 
     fn ends(&self, topic: &Topic) -> Vec<u64> {
         (0..PARTITIONS)
-            .map(|n| self.broker.partition(topic, PartitionIndex::new(n)).unwrap().marks().log_end.get())
+            .map(|n| self.broker.partition(topic, PartitionIndex::new(n)).unwrap().offsets().log_end.get())
             .collect()
     }
 
@@ -126,7 +126,7 @@ async fn large_appends_are_written_during_a_sync() {
             sent.push(node.send(&topic, &[&value], Acks::All).unwrap());
             until("the append is written", partition.watch().wait_for(|now| now.log_end.get() == end)).await.unwrap();
         }
-        assert_eq!(partition.marks().high_watermark.get(), 1);
+        assert_eq!(partition.offsets().high_watermark.get(), 1);
         if fails {
             node.fail_next_sync();
             for sent in sent {

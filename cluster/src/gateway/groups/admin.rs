@@ -9,7 +9,7 @@ use tidegate_types::{GroupId, MemberId, Offset, TopicName, TopicPartition};
 use super::coordinator::unexpected;
 use crate::error::CommitError;
 use crate::error::Error;
-use crate::forward::Patience;
+use crate::forward::LeaderWait;
 use crate::gateway::Gateway;
 use crate::gateway::topics::violation;
 use crate::groups::{
@@ -105,7 +105,7 @@ impl Gateway {
             description.offsets.iter().map(|(partition, offset)| (partition, offset)).collect();
         let mut all: BTreeSet<&TopicPartition> = owners.keys().copied().collect();
         all.extend(committed.keys().copied());
-        let logs = self.broker.logs().describe(all.iter().copied().cloned().collect(), Patience::None).await;
+        let logs = self.broker.logs().describe(all.iter().copied().cloned().collect(), LeaderWait::Brief).await;
         let lag = async |partition: &TopicPartition| {
             let topic = self.topic(partition.topic.as_str()).ok()?;
             let index = partition.partition;
@@ -134,7 +134,7 @@ impl Gateway {
     pub async fn export_offsets(&self, group: &GroupId) -> Result<Vec<(TopicPartition, CommittedOffset)>, Error> {
         let mut offsets = self.describe_group(group).await?.offsets;
         let logs =
-            self.broker.logs().describe(offsets.iter().map(|(at, _)| at.clone()).collect(), Patience::None).await;
+            self.broker.logs().describe(offsets.iter().map(|(at, _)| at.clone()).collect(), LeaderWait::Brief).await;
         for (at, committed) in &mut offsets {
             committed.next_offset =
                 logs.resume_at(&at.topic, at.partition, committed.next_offset, committed.leader_epoch);
@@ -159,7 +159,7 @@ impl Gateway {
         let logs = self
             .broker
             .logs()
-            .describe(commits.iter().map(|commit| commit.partition.clone()).collect(), Patience::Wait)
+            .describe(commits.iter().map(|commit| commit.partition.clone()).collect(), LeaderWait::Full)
             .await;
         for (index, mut commit) in commits.into_iter().enumerate() {
             let topic = self.topic(commit.partition.topic.as_str())?;

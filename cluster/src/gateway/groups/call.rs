@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use crate::error::Error;
 use crate::forward::PartitionRef;
 use crate::gateway::Gateway;
-use crate::groups::{GroupCall, Silence};
+use crate::groups::{GroupCall, MemberTimeout};
 
 /// The longest wait of one call for news to another node.
 const NEWS_WAIT: Duration = Duration::from_secs(25);
@@ -32,7 +32,7 @@ impl DisconnectGuard<'_> {
     /// # Errors
     /// [`Error::Member`], and those of a write. The member must not get the records.
     pub(super) async fn allow_processing(&self, idle_at: Option<Instant>) -> Result<(), Error> {
-        let Some(end) = self.end(Silence::Processing) else { return Ok(()) };
+        let Some(end) = self.end(MemberTimeout::Processing) else { return Ok(()) };
         if idle_at.is_some_and(|at| at <= Instant::now() + NOTICE_TIME) {
             return Box::pin(self.gateway.ask(self.coordinator, end)).await.map(drop);
         }
@@ -40,9 +40,9 @@ impl DisconnectGuard<'_> {
         Ok(())
     }
 
-    fn end(&self, silence: Silence) -> Option<GroupCall> {
+    fn end(&self, timeout: MemberTimeout) -> Option<GroupCall> {
         let (group, member) = self.ids;
-        self.call.map(|call| GroupCall::EndCall { group: group.clone(), member: member.clone(), call, silence })
+        self.call.map(|call| GroupCall::EndCall { group: group.clone(), member: member.clone(), call, timeout })
     }
 
     /// Returns when the member may have to call again.
@@ -59,7 +59,7 @@ impl DisconnectGuard<'_> {
 
 impl Drop for DisconnectGuard<'_> {
     fn drop(&mut self) {
-        if let Some(end) = self.end(Silence::Session { wait: Duration::ZERO }) {
+        if let Some(end) = self.end(MemberTimeout::Session { wait: Duration::ZERO }) {
             self.gateway.tell(self.coordinator, end);
         }
     }

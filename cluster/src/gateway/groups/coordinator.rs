@@ -5,7 +5,7 @@ use tidegate_types::{GroupId, PartitionIndex};
 use crate::error::Error;
 use crate::forward::{PartitionRef, Retry};
 use crate::gateway::Gateway;
-use crate::groups::{GroupCall, GroupReply, OFFSETS_PARTITIONS, OFFSETS_TOPIC, Silence};
+use crate::groups::{GroupCall, GroupReply, MemberTimeout, OFFSETS_PARTITIONS, OFFSETS_TOPIC};
 use crate::peer::message::Kind;
 
 impl Gateway {
@@ -59,7 +59,7 @@ impl Gateway {
             match call {
                 // If the coordinator has just moved, the next one must learn that the member needs more than its
                 // session timeout.
-                GroupCall::EndCall { silence: Silence::Processing, .. } => {
+                GroupCall::EndCall { timeout: MemberTimeout::Processing, .. } => {
                     gateway.ask(&coordinator, call).await.is_ok()
                 }
                 _ => gateway.ask_once(&coordinator, call).await.is_ok(),

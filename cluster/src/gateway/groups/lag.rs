@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use tidegate_types::{GroupId, Offset, PartitionIndex, StoredBatches, TopicName, TopicPartition};
 use tokio::time::{Instant, timeout_at};
 
-use crate::forward::{LogStates, PartitionRef, Patience};
+use crate::forward::{LeaderWait, LogStates, PartitionRef};
 use crate::gateway::{Gateway, Work};
 use crate::groups::{GroupCall, GroupReply, OffsetsByTopic};
 use crate::metadata::image::Topic;
@@ -86,7 +86,7 @@ impl Gateway {
                 offsets.groups(topic).flat_map(|(_, all)| all).map(|(partition, _)| partition).collect();
             wanted.extend(partitions.into_iter().map(|partition| TopicPartition { topic: topic.clone(), partition }));
         }
-        let logs = self.broker.logs().describe(wanted.into_iter().collect(), Patience::None).await;
+        let logs = self.broker.logs().describe(wanted.into_iter().collect(), LeaderWait::Brief).await;
 
         let mut positions = BTreeMap::new();
         for (topic, offsets) in of_topics() {

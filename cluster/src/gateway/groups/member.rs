@@ -8,7 +8,9 @@ use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartitio
 use crate::cursor::{Gap, GapReason, LogPosition};
 use crate::forward::{LogState, LogStates};
 use crate::gateway::Gateway;
-use crate::groups::{CursorPosition, GroupCursor, GroupSubscription, MemberState, OwnedPartition, Position, Presented};
+use crate::groups::{
+    CursorPosition, GroupCursor, GroupSubscription, MemberEpoch, MemberState, OwnedPartition, Position,
+};
 use crate::metadata::history::TopicHistory;
 use crate::metadata::image::{MetadataImage, Topic};
 use crate::subscription::{Fetched, LogHandle};
@@ -16,7 +18,7 @@ use crate::subscription::{Fetched, LogHandle};
 /// A member after a call.
 #[derive(Debug, Clone)]
 pub struct GroupMember {
-    pub(crate) presented: Presented,
+    pub(crate) presented: MemberEpoch,
     /// Its partitions, and the offset of the next record in each.
     pub assignment: Vec<MemberPosition>,
     /// Partitions whose acknowledged offsets were not committed, or whose seek had no effect, because the member does

@@ -19,7 +19,7 @@ use self::coordinator::unexpected;
 use self::member::{GroupMember, MemberPosition};
 use super::Gateway;
 use crate::error::{Error, RangeReason};
-use crate::forward::{LogStates, PartitionRef, Patience};
+use crate::forward::{LeaderWait, LogStates, PartitionRef};
 use crate::groups::{
     CursorPosition, GroupCall, GroupCursor, GroupReply, GroupSubscription, MemberState, Position, Progress,
 };
@@ -197,7 +197,7 @@ impl Gateway {
 
     /// Describes logs. One counts as unavailable if the member has read it from a later leader than this node knows.
     async fn current_logs(&self, wanted: Vec<TopicPartition>, known: &Positions) -> LogStates {
-        let mut logs = self.broker.logs().describe(wanted, Patience::None).await;
+        let mut logs = self.broker.logs().describe(wanted, LeaderWait::Brief).await;
         if !self.broker.leaders().is_alone() {
             logs.forget_stale(|at| known.get(&(self.topic(at.topic.as_str()).ok()?.id, at.partition))?.leader_epoch);
         }
@@ -208,7 +208,7 @@ impl Gateway {
     async fn sought(&self, cursor: &GroupCursor, poll: &GroupPoll) -> Result<Positions, Error> {
         let mut known = cursor.positions.clone();
         let logs =
-            self.broker.logs().describe(poll.seek.iter().map(|(at, _)| at.clone()).collect(), Patience::Wait).await;
+            self.broker.logs().describe(poll.seek.iter().map(|(at, _)| at.clone()).collect(), LeaderWait::Full).await;
         for (at, next_offset) in &poll.seek {
             let topic = self.topic(at.topic.as_str())?;
             let log = logs.get(at)?;
@@ -314,9 +314,12 @@ impl Gateway {
     ) -> Result<Vec<(Position, TopicName)>, Error> {
         let image = self.metadata().image;
         let new: Vec<_> = subscription.topics_in(&image).filter(|topic| !known.contains(&topic.id)).collect();
-        let patience = if start == GroupStart::Latest { Patience::Wait } else { Patience::None };
-        let logs =
-            self.broker.logs().describe(new.iter().flat_map(|topic| topic.partition_names()).collect(), patience).await;
+        let leader_wait = if start == GroupStart::Latest { LeaderWait::Full } else { LeaderWait::Brief };
+        let logs = self
+            .broker
+            .logs()
+            .describe(new.iter().flat_map(|topic| topic.partition_names()).collect(), leader_wait)
+            .await;
         let mut starts = Vec::new();
         for (topic, at) in new.iter().flat_map(|topic| topic.partition_names().map(|at| (topic.id, at))) {
             let log = logs.get(&at);

@@ -83,7 +83,7 @@ impl Gateway {
     /// does not know. So the node first makes sure that its metadata is current, and opens the log again if the leader
     /// has changed.
     async fn confirmed(&self, log: Log, position: StartPosition) -> Result<Log, Error> {
-        if !matches!(position, StartPosition::Offset(offset) if offset > log.marks().log_end.get())
+        if !matches!(position, StartPosition::Offset(offset) if offset > log.offsets().log_end.get())
             || self.broker.leaders().is_alone()
         {
             return Ok(log);

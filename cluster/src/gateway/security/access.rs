@@ -8,7 +8,7 @@ use regex_syntax::hir::literal::Extractor;
 use tidegate_types::GroupId;
 use tokio::time::{sleep, timeout};
 
-use crate::caller::{Context, Standing};
+use crate::caller::{Context, Rights};
 use crate::error::Error;
 use crate::gateway::Gateway;
 use crate::gateway::cpu::Work;
@@ -167,32 +167,28 @@ impl Gateway {
     }
 
     /// `trusted` is the result for a trusted caller.
-    fn standing_of<T>(
-        &self,
-        trusted: T,
-        then: impl FnOnce(&mut Standing, Context<'_>) -> T,
-    ) -> Result<T, CredentialFault> {
+    fn rights_of<T>(&self, trusted: T, then: impl FnOnce(&mut Rights, Context<'_>) -> T) -> Result<T, CredentialFault> {
         if self.is_trusted() {
             return Ok(trusted);
         }
         let context = self.broker.caller_context();
-        self.caller.with_standing(context, |standing| then(standing, context))
+        self.caller.with_rights(context, |rights| then(rights, context))
     }
 
     /// # Errors
     /// [`AccessError::Unauthenticated`] if the caller's credential has expired or was revoked.
     pub fn check_credential(&self) -> Result<(), Error> {
-        Ok(self.standing_of((), |_, _| ())?)
+        Ok(self.rights_of((), |_, _| ())?)
     }
 
     /// Whether no ACL applies to the caller. A scope still does.
     pub fn is_super_user(&self) -> bool {
-        self.standing_of(true, |standing, _| standing.is_super()).unwrap_or(false)
+        self.rights_of(true, |rights, _| rights.is_super()).unwrap_or(false)
     }
 
     /// Whether the caller may do an operation now.
     pub fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        self.standing_of(true, |standing, _| standing.may(operation, resource)).unwrap_or(false)
+        self.rights_of(true, |rights, _| rights.may(operation, resource)).unwrap_or(false)
     }
 
     /// Whether the caller may know the figures of the whole cluster, which include those of all topics, groups and
@@ -213,7 +209,7 @@ impl Gateway {
     /// # Errors
     /// [`AccessError`] unless the caller may do the operation now.
     pub fn authorize(&self, operation: Operation, resource: Resource<'_>) -> Result<(), Error> {
-        if self.standing_of(true, |standing, _| standing.may(operation, resource))? {
+        if self.rights_of(true, |rights, _| rights.may(operation, resource))? {
             return Ok(());
         }
         // A name that is too long for any resource is not repeated in full.
@@ -269,16 +265,16 @@ impl Gateway {
         };
         let prefixes = self.compute(Work::Unpacking, read).await?;
         let prefixes = prefixes.map_err(|error| violation("/topic_regex", "invalid-pattern", error.to_string()))?;
-        let covers = |standing: &mut Standing, _: Context<'_>| {
+        let covers = |rights: &mut Rights, _: Context<'_>| {
             let Some(literals) = prefixes.as_ref().and_then(|prefixes| prefixes.literals()) else {
-                return standing.reads_all("");
+                return rights.reads_all("");
             };
             literals.iter().all(|literal| match String::from_utf8_lossy(literal.as_bytes()) {
-                name if literal.is_exact() => standing.may(Operation::Read, Resource::topic(&name)),
-                prefix => standing.reads_all(&prefix),
+                name if literal.is_exact() => rights.may(Operation::Read, Resource::topic(&name)),
+                prefix => rights.reads_all(&prefix),
             })
         };
-        match self.standing_of(true, covers)? {
+        match self.rights_of(true, covers)? {
             true => Ok(()),
             false => {
                 Err(self.lacks(Operation::Read, ResourceType::Topic, "all names that topic_regex can match", None))
@@ -288,7 +284,7 @@ impl Gateway {
 
     /// Checks that the caller may write to some topic, as Kafka does before it assigns a producer id.
     pub(crate) fn authorize_producer(&self) -> Result<(), Error> {
-        match self.standing_of(true, |standing, _| standing.writes_any())? {
+        match self.rights_of(true, |rights, _| rights.writes_any())? {
             true => Ok(()),
             false => Err(self.lacks(Operation::Write, ResourceType::Topic, "any topic", None)),
         }
@@ -299,17 +295,17 @@ impl Gateway {
     /// # Errors
     /// [`AccessError::QuotaExceeded`], [`AccessError::Unauthenticated`].
     pub fn admit(&self, holds: bool) -> Result<InFlight, Error> {
-        Ok(self.standing_of(Ok(InFlight::default()), |standing, context| standing.admit(context.clock, holds))??)
+        Ok(self.rights_of(Ok(InFlight::default()), |rights, context| rights.admit(context.clock, holds))??)
     }
 
     /// Counts something that was admitted before as in flight again, until the result is dropped.
     pub fn hold(&self) -> InFlight {
-        self.standing_of(InFlight::default(), |standing, _| standing.hold()).unwrap_or_default()
+        self.rights_of(InFlight::default(), |rights, _| rights.hold()).unwrap_or_default()
     }
 
     /// Counts bytes in the caller's quotas. Returns how long a stream has to pause.
     pub fn charge(&self, direction: Direction, bytes: u64) -> Duration {
-        self.standing_of(Duration::ZERO, |standing, context| standing.charge(context.clock, direction, bytes))
+        self.rights_of(Duration::ZERO, |rights, context| rights.charge(context.clock, direction, bytes))
             .unwrap_or_default()
     }
 

@@ -58,7 +58,7 @@ impl Gateway {
                 let stats = partitions.iter().map(|(_, partition)| PartitionStats {
                     partition: partition.id().partition,
                     log_start: partition.reader().log_start(),
-                    log_end: partition.marks().log_end,
+                    log_end: partition.offsets().log_end,
                 });
                 TopicStats {
                     id: topic.id,

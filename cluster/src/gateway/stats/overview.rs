@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::error::Error;
 use crate::faults::Availability;
-use crate::forward::{LogStates, Patience};
+use crate::forward::{LeaderWait, LogStates};
 use crate::gateway::Gateway;
 use crate::gateway::groups::lag::{GroupPositions, Positions, STATS_TIMEOUT};
 use crate::groups::{GroupDescription, GroupSummary};
@@ -87,7 +87,7 @@ impl Gateway {
         let logs = self
             .broker
             .logs()
-            .describe(topics.iter().flat_map(|topic| topic.partition_names()).collect(), Patience::None)
+            .describe(topics.iter().flat_map(|topic| topic.partition_names()).collect(), LeaderWait::Brief)
             .await;
         let overview = |topic: &Arc<Topic>| {
             let rates = self.broker.rates().current_rates(Some(topic.id));

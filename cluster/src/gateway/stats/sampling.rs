@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use tidegate_types::{LeaderEpoch, Offset};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use crate::forward::{PartitionRef, Patience};
+use crate::forward::{LeaderWait, PartitionRef};
 use crate::gateway::Gateway;
 use crate::gateway::groups::lag::STATS_TIMEOUT;
 use crate::groups::OffsetsByTopic;
@@ -47,7 +47,7 @@ impl Gateway {
     async fn ask_coordinators(&self, mut before: HashMap<PartitionRef, Known>) -> HashMap<PartitionRef, Known> {
         let coordinators = self.coordinators();
         let logs =
-            self.broker.logs().describe(coordinators.iter().map(PartitionRef::name).collect(), Patience::None).await;
+            self.broker.logs().describe(coordinators.iter().map(PartitionRef::name).collect(), LeaderWait::Brief).await;
         let deadline = Instant::now() + STATS_TIMEOUT;
 
         let calls = coordinators.into_iter().map(|coordinator| {
@@ -73,7 +73,7 @@ impl Gateway {
         let logs = self
             .broker
             .logs()
-            .describe(topics.iter().flat_map(|topic| topic.partition_names()).collect(), Patience::None)
+            .describe(topics.iter().flat_map(|topic| topic.partition_names()).collect(), LeaderWait::Brief)
             .await;
 
         let mut groups = BTreeMap::<_, GroupReading>::new();

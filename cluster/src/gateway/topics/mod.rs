@@ -15,7 +15,7 @@ use super::Gateway;
 use super::description::{EnsureOutcome, NewTopic, PartitionDescription, TopicChange, TopicDescription};
 use crate::error::{Difference, Error, Violation};
 use crate::faults::Availability;
-use crate::forward::{LogState, LogStates, Patience};
+use crate::forward::{LeaderWait, LogState, LogStates};
 use crate::metadata::command::{Command, CommandRejection};
 use crate::metadata::image::{MetadataImage, Topic};
 use crate::metadata::placement::Placement;
@@ -249,7 +249,7 @@ impl Gateway {
     /// [`Error::TopicNotFound`].
     pub async fn describe_topic(&self, name: &str) -> Result<TopicDescription, Error> {
         let topic = self.topic(name)?;
-        let logs = self.broker.logs().describe(topic.partition_names().collect(), Patience::None).await;
+        let logs = self.broker.logs().describe(topic.partition_names().collect(), LeaderWait::Brief).await;
         let partitions = (0..topic.partition_count())
             .map(|index| self.describe_partition(&topic, PartitionIndex::new(index), &logs));
         let partitions = partitions.collect();

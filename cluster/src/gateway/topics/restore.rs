@@ -10,7 +10,7 @@ use tidegate_types::{Offset, TopicId};
 
 use super::violation;
 use crate::error::Error;
-use crate::forward::{LogState, Patience};
+use crate::forward::{LeaderWait, LogState};
 use crate::gateway::Gateway;
 use crate::gateway::description::NewTopic;
 use crate::metadata::command::{Command, CommandRejection};
@@ -171,7 +171,7 @@ impl Gateway {
 
     /// The logs of all partitions, each with all acknowledged records below its high watermark.
     async fn whole_logs(&self, topic: &Topic) -> Result<Vec<LogState>, Error> {
-        let logs = self.broker.logs().describe(topic.partition_names().collect(), Patience::Wait).await;
+        let logs = self.broker.logs().describe(topic.partition_names().collect(), LeaderWait::Full).await;
         let whole =
             |at| Some(logs.get(&at)?).filter(|log| log.known_end().is_some()).cloned().ok_or(Error::LeaderUnavailable);
         topic.partition_names().map(whole).collect()

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tidegate_types::{GroupId, MemberId};
 
-use super::{Coordinator, Step};
-use crate::groups::member_state::Silence;
+use super::{GroupCoordinator, Step};
+use crate::groups::member_state::MemberTimeout;
 use crate::groups::state::{GroupRecord, Ownership};
 use crate::metadata::version;
 
@@ -14,7 +14,7 @@ use crate::metadata::version;
 /// writes.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
 
-impl Coordinator {
+impl GroupCoordinator {
     /// Whether the log allows that the member is processing the records of a poll.
     pub(super) fn may_be_processing(&self, group: &GroupId, member: &MemberId) -> bool {
         let ownership = self.groups.get(group).and_then(|group| group.ownerships.get(member));
@@ -22,11 +22,11 @@ impl Coordinator {
     }
 
     /// Writes at once that a member has got records. That it has none is written after [`IDLE_AFTER`].
-    pub(super) fn note_silence(&mut self, step: &mut Step, group: &GroupId, member: &MemberId, silence: Silence) {
+    pub(super) fn note_timeout(&mut self, step: &mut Step, group: &GroupId, member: &MemberId, timeout: MemberTimeout) {
         let may_be_processing = self.may_be_processing(group, member);
         let Some(session) = self.sessions.get_mut(&(group.clone(), member.clone())) else { return };
 
-        if silence == Silence::Processing {
+        if timeout == MemberTimeout::Processing {
             session.idle_at = None;
             self.set_idle(step, group, member, false);
         } else if may_be_processing {
@@ -49,7 +49,8 @@ impl Coordinator {
         }
     }
 
-    /// No partition moves, so this does without [`Coordinator::change`], which would look at all members of the group.
+    /// No partition moves, so this does without [`GroupCoordinator::change`], which would look at all members of the
+    /// group.
     pub(super) fn set_idle(&mut self, step: &mut Step, id: &GroupId, member: &MemberId, is_idle: bool) {
         // An older program would leave the mark on a member that gets records.
         if is_idle && self.image.cluster_version < version::OWNERS {

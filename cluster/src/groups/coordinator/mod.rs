@@ -14,9 +14,9 @@ use tokio::time::Instant;
 use super::cursor::CursorPosition;
 use super::holdings::Holdings;
 use super::log_record::GroupRecord;
-use super::member_state::{MemberState, OwnedPartition, Position, ResumeAt, Silence};
-use super::membership::{GroupChange, Presented};
-use super::state::{Group, Subscription, has, partitions};
+use super::member_state::{MemberState, MemberTimeout, OwnedPartition, Position, ResumeAt};
+use super::membership::{GroupChange, MemberEpoch};
+use super::state::{Group, GroupSubscription, has, partitions};
 use crate::error::MemberError;
 use crate::metadata::image::{MetadataImage, Topic};
 
@@ -30,9 +30,9 @@ pub(crate) struct Step {
 
 /// The groups, as if all records of the current [`Step`] were written.
 #[derive(Debug, Default)]
-pub(crate) struct Coordinator {
+pub(crate) struct GroupCoordinator {
     pub(crate) groups: BTreeMap<GroupId, Group>,
-    sessions: HashMap<(GroupId, MemberId), Session>,
+    sessions: HashMap<(GroupId, MemberId), MemberSession>,
     pub(super) holdings: Holdings,
     pub(crate) image: Arc<MetadataImage>,
     names: HashMap<TopicId, TopicName>,
@@ -52,7 +52,7 @@ const STALL: Duration = Duration::from_secs(5);
 
 /// The time limit of a member, and the way to wake its waiting request.
 #[derive(Debug)]
-struct Session {
+struct MemberSession {
     deadline: Instant,
     /// When to write that the member is idle, unless it gets records before.
     idle_at: Option<Instant>,
@@ -66,14 +66,14 @@ struct Session {
     seen: watch::Receiver<()>,
 }
 
-impl Session {
-    fn begin(now: Instant, subscription: &Subscription) -> Self {
+impl MemberSession {
+    fn begin(now: Instant, subscription: &GroupSubscription) -> Self {
         let (news, seen) = watch::channel(());
         Self { deadline: now + session_timeout(subscription), idle_at: None, call: 0, is_inherited: false, news, seen }
     }
 }
 
-impl Coordinator {
+impl GroupCoordinator {
     /// Applies a record of the log, which was written at `written`.
     pub(crate) fn replay(&mut self, group: GroupId, record: &GroupRecord, written: Timestamp) {
         let state = self.groups.entry(group).or_default();
@@ -95,8 +95,8 @@ impl Coordinator {
             .groups
             .iter()
             .flat_map(|(id, group)| group.subscriptions.iter().map(move |(member, to)| (id, member, to)));
-        let session = |(group, member, subscription): (&GroupId, &MemberId, &Subscription)| {
-            let mut session = Session { is_inherited: true, ..Session::begin(now, subscription) };
+        let session = |(group, member, subscription): (&GroupId, &MemberId, &GroupSubscription)| {
+            let mut session = MemberSession { is_inherited: true, ..MemberSession::begin(now, subscription) };
             if self.may_be_processing(group, member) {
                 session.deadline = session.deadline.max(now + millis(subscription.max_poll_interval_ms));
             }
@@ -163,7 +163,7 @@ impl Coordinator {
         self.next_check = earliest.map(|at| at.max(step.now + CHECK_INTERVAL));
     }
 
-    /// When [`Coordinator::expire`] has to be called next.
+    /// When [`GroupCoordinator::expire`] has to be called next.
     pub(crate) fn next_check(&self) -> Option<Instant> {
         self.next_check.into_iter().chain(self.next_cleaning).min()
     }
@@ -177,8 +177,8 @@ impl Coordinator {
         &mut self,
         step: &mut Step,
         (group, member): (&GroupId, &MemberId),
-        presented: Option<Presented>,
-        subscription: &Subscription,
+        presented: Option<MemberEpoch>,
+        subscription: &GroupSubscription,
         starts: &[(Position, TopicName)],
     ) -> Result<MemberState, MemberError> {
         if presented.is_none() && self.groups.get(group).is_some_and(|group| group.has_joined(member, subscription)) {
@@ -201,10 +201,10 @@ impl Coordinator {
         })?;
         if presented.is_none() {
             // A waiting poll of another client with this name ends, before it returns records.
-            self.sessions.insert((group.clone(), member.clone()), Session::begin(step.now, subscription));
+            self.sessions.insert((group.clone(), member.clone()), MemberSession::begin(step.now, subscription));
             self.set_idle(step, group, member, true);
         }
-        self.silence(step, group, member, Silence::Session { wait: Duration::ZERO });
+        self.set_timeout(step, group, member, MemberTimeout::Session { wait: Duration::ZERO });
         self.member_state(step.now, group, member, Vec::new())
     }
 
@@ -216,7 +216,7 @@ impl Coordinator {
         &mut self,
         step: &mut Step,
         (group, member): (&GroupId, &MemberId),
-        presented: Presented,
+        presented: MemberEpoch,
         (acknowledged, resume_at): (&[Position], ResumeAt<'_>),
         wait: Duration,
     ) -> Result<MemberState, MemberError> {
@@ -241,7 +241,7 @@ impl Coordinator {
             }
             change.call(member, presented)
         })?;
-        self.silence(step, group, member, Silence::Session { wait });
+        self.set_timeout(step, group, member, MemberTimeout::Session { wait });
         if let Some(session) = self.sessions.get_mut(&(group.clone(), member.clone())) {
             session.call += 1;
             session.seen = session.news.subscribe();
@@ -260,7 +260,7 @@ impl Coordinator {
         group: &GroupId,
         member: &MemberId,
         call: u64,
-        silence: Silence,
+        timeout: MemberTimeout,
     ) -> Result<(), MemberError> {
         let session = self
             .sessions
@@ -269,9 +269,9 @@ impl Coordinator {
         let session =
             session.filter(|_| !self.is_held(group, member)).ok_or_else(|| MemberError::Unknown(member.clone()))?;
         // A poll that began under the previous coordinator has a number of that one.
-        let is_inherited_poll = session.is_inherited && silence == Silence::Processing;
+        let is_inherited_poll = session.is_inherited && timeout == MemberTimeout::Processing;
         if session.call == call || is_inherited_poll {
-            self.silence(step, group, member, silence);
+            self.set_timeout(step, group, member, timeout);
         }
         Ok(())
     }
@@ -287,20 +287,20 @@ impl Coordinator {
     }
 
     /// Sets how long a member may be silent from now on.
-    fn silence(&mut self, step: &mut Step, group: &GroupId, member: &MemberId, silence: Silence) {
+    fn set_timeout(&mut self, step: &mut Step, group: &GroupId, member: &MemberId, timeout: MemberTimeout) {
         let Some(subscription) = self.groups.get(group).and_then(|group| group.subscriptions.get(member)) else {
             return;
         };
-        let allowed = match silence {
-            Silence::Session { wait } => session_timeout(subscription) + wait,
-            Silence::Processing => millis(subscription.max_poll_interval_ms),
+        let allowed = match timeout {
+            MemberTimeout::Session { wait } => session_timeout(subscription) + wait,
+            MemberTimeout::Processing => millis(subscription.max_poll_interval_ms),
         };
         if let Some(session) = self.sessions.get_mut(&(group.clone(), member.clone())) {
             session.deadline = step.now + allowed;
             session.is_inherited = false;
             self.next_check = Some(self.next_check.map_or(session.deadline, |at| at.min(session.deadline)));
         }
-        self.note_silence(step, group, member, silence);
+        self.note_timeout(step, group, member, timeout);
     }
 
     /// Ends a member, but keeps its share of the partitions for its session timeout. Returns whether it was there.
@@ -310,7 +310,7 @@ impl Coordinator {
             // Ends the waiting requests of the member.
             session.news = watch::Sender::new(());
         }
-        self.silence(step, group, member, Silence::Session { wait: Duration::ZERO });
+        self.set_timeout(step, group, member, MemberTimeout::Session { wait: Duration::ZERO });
         is_known
     }
 
@@ -323,7 +323,7 @@ impl Coordinator {
         &mut self,
         step: &mut Step,
         ids: (&GroupId, &MemberId),
-        to: &Subscription,
+        to: &GroupSubscription,
     ) -> Result<(), MemberError> {
         self.change(ids.0, step, |change| change.take_over(ids.1, to))
     }
@@ -399,7 +399,7 @@ impl Coordinator {
             Some(OwnedPartition { id, topic, partition, committed })
         });
         Ok(MemberState {
-            presented: Presented { epoch: ownership.epoch, revocation: ownership.revocation },
+            presented: MemberEpoch { epoch: ownership.epoch, revocation: ownership.revocation },
             owned: owned.collect(),
             rejected,
             news: Some(session.news.subscribe()),
@@ -410,7 +410,7 @@ impl Coordinator {
     }
 }
 
-fn session_timeout(subscription: &Subscription) -> Duration {
+fn session_timeout(subscription: &GroupSubscription) -> Duration {
     millis(subscription.session_timeout_ms)
 }
 

@@ -9,7 +9,7 @@ use tidegate_types::{GroupId, LeaderEpoch, MemberId, Offset, PartitionIndex, Tim
 
 use super::assignor::Assignment;
 pub(crate) use super::state::GroupRecord;
-use super::state::{AwaitedTopic, AwaitedTopics, CommittedOffset, Ownership, Subscription};
+use super::state::{AwaitedTopic, AwaitedTopics, CommittedOffset, GroupSubscription, Ownership};
 pub(crate) use crate::coordinator::wire::WireError;
 use crate::coordinator::wire::{Reader, Writer};
 use crate::security::principal::Principal;
@@ -229,7 +229,7 @@ fn decode_offset(mut value: Reader<'_>) -> Result<CommittedOffset, WireError> {
     })
 }
 
-fn encode_subscription(subscription: &Subscription) -> Vec<u8> {
+fn encode_subscription(subscription: &GroupSubscription) -> Vec<u8> {
     let mut value = Writer::new(VERSION);
     value.compact_string(subscription.instance_id.as_deref());
     value.compact_string(subscription.rack.as_deref());
@@ -253,7 +253,7 @@ fn encode_subscription(subscription: &Subscription) -> Vec<u8> {
     value.finish()
 }
 
-fn decode_subscription(mut value: Reader<'_>) -> Result<Subscription, WireError> {
+fn decode_subscription(mut value: Reader<'_>) -> Result<GroupSubscription, WireError> {
     let text = |text: Option<&str>| text.map(str::to_owned);
     let instance_id = text(value.compact_string()?);
     let rack = text(value.compact_string()?);
@@ -280,7 +280,7 @@ fn decode_subscription(mut value: Reader<'_>) -> Result<Subscription, WireError>
         }
         Ok(())
     })?;
-    Ok(Subscription {
+    Ok(GroupSubscription {
         instance_id,
         rack,
         client_id,

@@ -16,11 +16,11 @@ use tidegate_types::{
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::coordinator::{Coordinator, Step};
+use super::coordinator::{GroupCoordinator, Step};
 use super::log_record::{decode, encode};
 use super::member_state::{MemberState, Position};
-use super::membership::Presented;
-use super::state::Subscription;
+use super::membership::MemberEpoch;
+use super::state::GroupSubscription;
 use crate::error::MemberError;
 use crate::metadata::image::{MetadataImage, PartitionState, Topic};
 use crate::metadata::version::Versions;
@@ -77,15 +77,15 @@ fn acts() -> impl Strategy<Value = Vec<Act>> {
 /// What a client has received.
 #[derive(Debug, Clone, Default)]
 struct Client {
-    presented: Option<Presented>,
+    presented: Option<MemberEpoch>,
     /// The partitions that it reads, with its next offset.
     held: BTreeMap<(TopicId, PartitionIndex), u64>,
     /// The requests so far, also of clients that had the name before.
-    sent: Vec<(Presented, Vec<Position>)>,
+    sent: Vec<(MemberEpoch, Vec<Position>)>,
 }
 
 struct Simulation {
-    coordinator: Coordinator,
+    coordinator: GroupCoordinator,
     group: GroupId,
     clients: Vec<Client>,
     now: Instant,
@@ -131,8 +131,8 @@ fn image(partitions: u32) -> Arc<MetadataImage> {
 }
 
 /// The last two members are the same instance, so only one of them can be active.
-pub(crate) fn subscription(index: usize) -> Subscription {
-    Subscription {
+pub(crate) fn subscription(index: usize) -> GroupSubscription {
+    GroupSubscription {
         instance_id: (index >= MEMBERS - 2).then(|| "pod".to_owned()),
         rack: None,
         client_id: String::new(),
@@ -154,7 +154,7 @@ fn member(index: usize) -> MemberId {
 impl Simulation {
     fn new() -> Self {
         let mut simulation = Self {
-            coordinator: Coordinator::default(),
+            coordinator: GroupCoordinator::default(),
             group: GroupId::new("g").unwrap(),
             clients: vec![Client::default(); MEMBERS],
             now: Instant::now(),
@@ -167,7 +167,7 @@ impl Simulation {
         simulation
     }
 
-    fn step<T>(&mut self, act: impl FnOnce(&mut Coordinator, &mut Step) -> T) -> T {
+    fn step<T>(&mut self, act: impl FnOnce(&mut GroupCoordinator, &mut Step) -> T) -> T {
         let mut step = Step { now: self.now, wall: Timestamp::from_millis(1), records: Vec::new() };
         let result = act(&mut self.coordinator, &mut step);
         self.log.extend(step.records.iter().map(|(group, record)| encode(group, record)));
@@ -175,7 +175,7 @@ impl Simulation {
     }
 
     /// A new coordinator reads the log. Returns the old one.
-    fn replace_coordinator(&mut self) -> Coordinator {
+    fn replace_coordinator(&mut self) -> GroupCoordinator {
         let before = std::mem::take(&mut self.coordinator);
         for (key, value) in &self.log {
             let (group, record) = decode(key, value.as_deref()).unwrap().unwrap();
@@ -217,7 +217,12 @@ impl Simulation {
         }
     }
 
-    fn call(&mut self, index: usize, presented: Presented, positions: &[Position]) -> Result<MemberState, MemberError> {
+    fn call(
+        &mut self,
+        index: usize,
+        presented: MemberEpoch,
+        positions: &[Position],
+    ) -> Result<MemberState, MemberError> {
         let group = self.group.clone();
         let member = member(index);
         self.step(|coordinator, step| {

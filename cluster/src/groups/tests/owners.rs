@@ -5,7 +5,7 @@ use tokio::time::Instant;
 
 use super::{id, image, member, subscription};
 use crate::error::Error;
-use crate::groups::coordinator::{Coordinator, Step};
+use crate::groups::coordinator::{GroupCoordinator, Step};
 use crate::groups::{GroupCall, OffsetCommit};
 use crate::security::principal::Principal;
 
@@ -53,7 +53,7 @@ fn commit(user: &str, number: usize) -> GroupCall {
 #[test]
 fn members_and_offsets_are_limited() {
     for (user, expected) in [("a", 32), ("", 256)] {
-        let mut coordinator = Coordinator::default();
+        let mut coordinator = GroupCoordinator::default();
         let mut fits = |call| {
             coordinator
                 .answer(&mut step(), call)
@@ -72,7 +72,7 @@ fn members_and_offsets_are_limited() {
 /// Each group would get 200 kB of offsets, but their owner has room for less than that.
 #[test]
 fn added_partitions_stop_at_the_limit() {
-    let mut coordinator = Coordinator::default();
+    let mut coordinator = GroupCoordinator::default();
     coordinator.begin(image(1), &mut step());
     for number in 0..32 {
         coordinator.answer(&mut step(), commit("a", number)).unwrap();
@@ -91,7 +91,7 @@ fn added_partitions_stop_at_the_limit() {
 /// A group passes to the user of its first member, and the next coordinator knows that.
 #[test]
 fn the_first_member_decides_the_owner() {
-    let mut coordinator = Coordinator::default();
+    let mut coordinator = GroupCoordinator::default();
     let mut log = step();
     coordinator.begin(image(1), &mut log);
     for (call, owner) in [
@@ -106,7 +106,7 @@ fn the_first_member_decides_the_owner() {
         assert_eq!(coordinator.list().pop().unwrap().owner, Principal::user(owner));
     }
 
-    let mut next = Coordinator::default();
+    let mut next = GroupCoordinator::default();
     log.records.iter().for_each(|(group, record)| next.replay(group.clone(), record, log.wall));
     next.begin(image(1), &mut step());
     assert_eq!(next.holdings, coordinator.holdings);

@@ -8,10 +8,10 @@ use tidegate_types::{GroupId, MemberId, Offset, PartitionIndex, Timestamp, Topic
 use tokio::time::Instant;
 
 use super::super::admin::OffsetCommit;
-use super::super::coordinator::{Coordinator, Step};
-use super::super::member_state::Silence;
-use super::super::membership::Presented;
-use super::super::state::Subscription;
+use super::super::coordinator::{GroupCoordinator, Step};
+use super::super::member_state::MemberTimeout;
+use super::super::membership::MemberEpoch;
+use super::super::state::GroupSubscription;
 use super::{Act, Simulation, id, image, member, subscription};
 use crate::error::CommitError;
 use crate::error::MemberError;
@@ -24,7 +24,7 @@ impl Instances {
     fn join(&mut self, name: &str, instance: &str, takes_over: bool) -> Result<BTreeSet<u32>, MemberError> {
         let group = self.0.group.clone();
         let member = MemberId::new(name).unwrap();
-        let subscription = Subscription { instance_id: Some(instance.to_owned()), ..subscription(0) };
+        let subscription = GroupSubscription { instance_id: Some(instance.to_owned()), ..subscription(0) };
         let state = self.0.step(|coordinator, step| {
             if takes_over {
                 coordinator.take_over(step, (&group, &member), &subscription)?;
@@ -39,7 +39,7 @@ impl Instances {
         let group = self.0.group.clone();
         let member = MemberId::new(name).unwrap();
         let ownership = &self.0.coordinator.groups[&group].ownerships.get(&member).cloned().unwrap_or_default();
-        let presented = Presented { epoch: ownership.epoch.max(1), revocation: ownership.revocation };
+        let presented = MemberEpoch { epoch: ownership.epoch.max(1), revocation: ownership.revocation };
         let state = self.0.step(|coordinator, step| {
             coordinator.call(step, (&group, &member), presented, (&[], &|_, _, at| at.next_offset), Duration::ZERO)
         })?;
@@ -103,7 +103,7 @@ fn members_commit_their_partitions() {
     simulation.act(Act::Join { member: 0, is_lost: false });
     let presented = simulation.clients[0].presented.unwrap();
     let commit = |simulation: &mut Simulation,
-                  by: Option<(MemberId, Presented)>,
+                  by: Option<(MemberId, MemberEpoch)>,
                   partition: u32,
                   offset: u64,
                   expected: Option<u64>| {
@@ -124,7 +124,7 @@ fn members_commit_their_partitions() {
     assert!(matches!(commit(&mut simulation, own(), 1, 6, Some(9)), Err(CommitError::OffsetChanged { .. })));
     assert!(matches!(commit(&mut simulation, own(), 77, 1, None), Err(CommitError::NotAssigned { .. })));
     assert!(matches!(commit(&mut simulation, None, 1, 1, None), Err(CommitError::GroupNotEmpty { members: 1 })));
-    let stale = Presented { epoch: presented.epoch + 1, ..presented };
+    let stale = MemberEpoch { epoch: presented.epoch + 1, ..presented };
     let fenced = commit(&mut simulation, Some((member(0), stale)), 1, 1, None);
     assert!(matches!(fenced, Err(CommitError::Member(MemberError::Fenced { .. }))));
 }
@@ -145,10 +145,10 @@ fn unused_groups_expire() {
     };
     let mut log = Vec::new();
     let mut record = |step: Step| log.extend(step.records.into_iter().map(|(_, record)| (record, step.wall)));
-    let mut coordinator = Coordinator::default();
+    let mut coordinator = GroupCoordinator::default();
     coordinator.begin(Arc::clone(&image), &mut at(0));
     let mut step = at(0);
-    let lasting = Subscription { session_timeout_ms: 1_800_000, ..subscription(0) };
+    let lasting = GroupSubscription { session_timeout_ms: 1_800_000, ..subscription(0) };
     coordinator.join(&mut step, (&group, &member(0)), None, &lasting, &[]).unwrap();
     record(step);
     let mut step = at(10);
@@ -156,7 +156,7 @@ fn unused_groups_expire() {
     assert!(coordinator.leave(&mut step, &group, &member(0)), "a member keeps its group");
     record(step);
 
-    let mut next = Coordinator::default();
+    let mut next = GroupCoordinator::default();
     for (record, written) in &log {
         next.replay(group.clone(), record, *written);
     }
@@ -190,9 +190,9 @@ fn only_the_last_call_counts() {
     let calls = [simulation.call(0, presented, &[]).unwrap().call, simulation.call(0, presented, &[]).unwrap().call];
     let group = simulation.group.clone();
     let id = member(0);
-    let silences = [(calls[1], Silence::Processing), (calls[0], Silence::Session { wait: Duration::ZERO })];
-    for (call, silence) in silences {
-        simulation.step(|coordinator, step| coordinator.end_call(step, &group, &id, call, silence)).unwrap();
+    let silences = [(calls[1], MemberTimeout::Processing), (calls[0], MemberTimeout::Session { wait: Duration::ZERO })];
+    for (call, timeout) in silences {
+        simulation.step(|coordinator, step| coordinator.end_call(step, &group, &id, call, timeout)).unwrap();
     }
     simulation.act(Act::Pass { seconds: 59 });
     assert!(simulation.call(0, presented, &[]).is_ok());

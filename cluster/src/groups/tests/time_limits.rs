@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use tidegate_types::Timestamp;
 
-use super::super::member_state::Silence;
-use super::super::state::Subscription;
+use super::super::member_state::MemberTimeout;
+use super::super::state::GroupSubscription;
 use super::{Act, Simulation, image, member, subscription};
 use crate::metadata::image::MetadataImage;
 use crate::metadata::version;
@@ -22,7 +22,7 @@ impl Simulation {
                 "join" => self.act(Act::Join { member: 0, is_lost: false }),
                 "call" => call = self.call(0, self.clients[0].presented.unwrap(), &[]).unwrap().call,
                 "records" => self.step(|coordinator, step| {
-                    coordinator.end_call(step, &group, &member(0), call, Silence::Processing).unwrap()
+                    coordinator.end_call(step, &group, &member(0), call, MemberTimeout::Processing).unwrap()
                 }),
                 "hold" => self.act(Act::Leave { member: 0, is_held: true }),
                 "move" => self.act(Act::Fail),
@@ -75,8 +75,8 @@ fn a_poll_ends_only_for_its_member() {
         simulation.play(events);
 
         let group = simulation.group.clone();
-        let ended =
-            simulation.step(|coordinator, step| coordinator.end_call(step, &group, &member(0), 1, Silence::Processing));
+        let ended = simulation
+            .step(|coordinator, step| coordinator.end_call(step, &group, &member(0), 1, MemberTimeout::Processing));
         assert!(ended.is_err(), "{events}");
     }
 }
@@ -115,7 +115,7 @@ fn offsets_of_a_dropped_topic_expire() {
                 step.wall = Timestamp::from_millis(minute * 60_000);
                 coordinator.refresh(Arc::clone(&image), step);
                 coordinator
-                    .join(step, (&group, &member(0)), None, &Subscription { topics, ..subscription(0) }, &[])
+                    .join(step, (&group, &member(0)), None, &GroupSubscription { topics, ..subscription(0) }, &[])
                     .unwrap();
                 coordinator.expire(step);
             });

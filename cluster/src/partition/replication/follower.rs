@@ -168,7 +168,7 @@ impl Follower {
         let mut lacks_producers = self.partition()?.is_out_of_sync();
         loop {
             // The next report may make this replica join the in-sync replicas.
-            if lacks_producers && self.partition()?.marks().log_end.get() >= known.high_watermark {
+            if lacks_producers && self.partition()?.offsets().log_end.get() >= known.high_watermark {
                 self.copy_producers().await?;
                 lacks_producers = false;
             }
@@ -237,7 +237,7 @@ impl Follower {
 
     /// Copies the next batches. Returns whether the log has skipped offsets.
     async fn fetch(&self, known: &mut KnownOffsets, trouble: Option<Trouble>) -> Result<bool, FollowError> {
-        let PartitionOffsets { log_end, synced_end, role, .. } = self.partition()?.marks();
+        let PartitionOffsets { log_end, synced_end, role, .. } = self.partition()?.offsets();
         // The log may have the records of a later epoch, which this leader must not count.
         if role.epoch() != Some(self.epoch) {
             return Err(FollowError::NotLeading);

@@ -32,7 +32,7 @@ impl Partition {
         let image = Arc::clone(&self.context.metadata.borrow().image);
         let state = image.topic(self.id.topic.as_str()).and_then(|topic| topic.partition(self.id.partition));
         let is_given_up = state.is_some_and(|state| state.evidence.unclean_epoch > last_epoch);
-        if image.has_evidence() && !is_given_up { self.marks().high_watermark } else { Offset::ZERO }
+        if image.has_evidence() && !is_given_up { self.offsets().high_watermark } else { Offset::ZERO }
     }
 
     pub(super) fn is_out_of_sync(&self) -> bool {
@@ -49,7 +49,7 @@ impl Partition {
         leaders_high_watermark: Offset,
         has_gaps: bool,
     ) -> bool {
-        let log_end = self.marks().log_end;
+        let log_end = self.offsets().log_end;
         let fetch = Fetch {
             at: Instant::now(),
             epoch,

@@ -44,7 +44,7 @@ impl Partition {
             }
             ReplicaCall::Producers => None,
             ReplicaCall::Fetch { ends, known, trouble } => {
-                let reported_in = partition_epoch(&self.marks());
+                let reported_in = partition_epoch(&self.offsets());
                 let report =
                     FollowerReport { ends, log_start: known.log_start, is_full: trouble == Some(Trouble::DiskFull) };
                 let progress = ReplicaProgress::Follower { epoch, follower, report };
@@ -113,7 +113,7 @@ impl Partition {
     ) -> Result<(ReplicaResponse, Option<BodyPart>), Error> {
         let found = self.batches_for_follower(from, trouble).await.inspect_err(|error| self.note_damage(error))?;
         // Read after the batches: what a node reads that has become a follower meanwhile comes from another leader.
-        let now = self.marks();
+        let now = self.offsets();
         let log_start = self.reader.log_start();
         Ok(match found {
             _ if !now.is_source(epoch) => (ReplicaResponse::NotLeading, None),
@@ -145,7 +145,7 @@ impl Partition {
     ) -> Result<(ReplicaResponse, Option<BodyPart>), Error> {
         let has_all_batches = self.reader.log_start() == Offset::ZERO && !self.config.borrow().cleanup_policy.compact;
         let state = if has_all_batches { Vec::new() } else { self.with_log(|log| log.export_producers()).await? };
-        if !self.marks().is_source(epoch) {
+        if !self.offsets().is_source(epoch) {
             return Ok((ReplicaResponse::NotLeading, None));
         }
         if state.len() > PRODUCERS_BYTES_MAX {
@@ -161,7 +161,7 @@ impl Partition {
         from: Offset,
         trouble: Option<Trouble>,
     ) -> Result<Option<(BodyPart, Offset)>, Error> {
-        let end = if trouble == Some(Trouble::DiskFull) { from } else { self.marks().log_end };
+        let end = if trouble == Some(Trouble::DiskFull) { from } else { self.offsets().log_end };
         if trouble == Some(Trouble::BadBatch) {
             return Ok(self.verify(from, FETCH_BYTES_MAX).await?.map(|(bytes, next)| (BodyPart::Bytes(bytes), next)));
         }

@@ -165,7 +165,7 @@ impl Cluster {
     /// Writes to the log of a leader, which need not be ready, and does not wait for its followers.
     pub(super) async fn write_to_leader(&self, node: usize, value: &str, acks: Acks) -> PendingAppend {
         let partition = self.partition(node, FIRST);
-        let end = self.partition(node, FIRST).marks().log_end;
+        let end = self.partition(node, FIRST).offsets().log_end;
         let pending = send_to(&self.brokers[node], &partition, value, None, acks).unwrap();
         self.until(node, "the leader has written", |now| now.log_end > end).await;
         pending
@@ -183,7 +183,7 @@ impl Cluster {
     /// The batches of a log that have records: leader epoch, first offset and values.
     pub(super) fn read(&self, node: usize, index: PartitionIndex) -> Vec<(i32, u64, Vec<String>)> {
         let reader = self.partition(node, index).reader().clone();
-        let end = self.partition(node, index).marks().log_end;
+        let end = self.partition(node, index).offsets().log_end;
         let mut batches = Vec::new();
         let mut next = reader.log_start();
         while next < end {

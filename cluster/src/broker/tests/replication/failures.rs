@@ -100,7 +100,7 @@ async fn a_follower_of_an_earlier_epoch_does_not_count() {
     cluster.until(B, "B has the record", |now| now.log_end.get() == 2).await;
     cluster.disks[C].set_plan(FaultPlan::default());
     cluster.until_called(C, A, 3).await;
-    assert_eq!(cluster.partition(A, FIRST).marks().high_watermark.get(), 1);
+    assert_eq!(cluster.partition(A, FIRST).offsets().high_watermark.get(), 1);
     assert_eq!(cluster.converged().await, ["m1", "m2"]);
     assert_eq!(pending.wait(LONG).await.unwrap().base_offset.get(), 1);
     cluster.stop().await;
@@ -125,7 +125,7 @@ async fn the_last_replica_standing_is_not_trusted_after_a_loss() {
         }
         cluster.restart(A).await;
         assert_eq!(
-            (cluster.partition(A, FIRST).marks().log_end, cluster.state().leader),
+            (cluster.partition(A, FIRST).offsets().log_end, cluster.state().leader),
             (Offset::ZERO, None),
             "{durability}"
         );

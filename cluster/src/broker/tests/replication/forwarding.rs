@@ -188,7 +188,7 @@ async fn a_stop_waits_for_the_hand_over() {
     cluster.until(B, "B has the record", |now| now.log_end.get() == 2).await;
 
     cluster.brokers[A].hand_over().await;
-    let is_leading = cluster.partition(A, FIRST).marks().is_serving();
+    let is_leading = cluster.partition(A, FIRST).offsets().is_serving();
 
     cluster.disks[C].set_plan(FaultPlan::default());
     assert!(!is_leading);

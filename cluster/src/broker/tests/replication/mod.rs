@@ -109,7 +109,7 @@ async fn leadership_moves_under_load() {
             }
             let leader = partitions
                 .iter()
-                .position(|partition| matches!(partition.marks().role, RoleChange::Leading { .. }))
+                .position(|partition| matches!(partition.offsets().role, RoleChange::Leading { .. }))
                 .unwrap();
             // All records are then on both brokers, and the follower has no others.
             let mut led = partitions[leader].watch();
@@ -168,7 +168,7 @@ async fn an_old_leader_refuses_appends() {
     assert!(matches!(late().await, Err(Error::NotLeader { leader }) if leader == id(B)));
     partition.set_role(crate::partition::Assignment::sole_leader(LeaderEpoch::ZERO)).await;
     assert!(matches!(late().await, Err(Error::NotLeader { .. })));
-    assert_eq!(partition.marks().role, following);
+    assert_eq!(partition.offsets().role, following);
     cluster.stop().await;
 }
 

@@ -53,7 +53,7 @@ pub(crate) struct LeaderMarks {
 
 /// What a leader knows about all its followers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct FollowerMarks {
+pub(crate) struct FollowerOffsets {
     /// The smallest end of their logs.
     pub(crate) slowest_end: Offset,
     /// The followers that may be elected have deleted the records before this offset.
@@ -142,10 +142,10 @@ impl InSync {
     }
 
     /// A follower that has reported nothing yet is taken to end at `role_start`.
-    pub(crate) fn marks(&self, durability: Durability, role_start: Offset) -> Option<FollowerMarks> {
+    pub(crate) fn offsets(&self, durability: Durability, role_start: Offset) -> Option<FollowerOffsets> {
         let end = |follower: &Follower| follower.reported.map_or(role_start, |(ends, _)| counted(ends, durability));
         let log_start = self.electable().map(|(_, follower)| follower.log_start).min().unwrap_or(u64::MAX);
-        Some(FollowerMarks {
+        Some(FollowerOffsets {
             slowest_end: self.followers.values().map(end).min()?,
             log_start,
             partition_epoch: self.partition_epoch,
