@@ -25,9 +25,10 @@ use crate::Admission;
 use crate::caller::{Caller, Context};
 use crate::config::BrokerConfig;
 use crate::controller::Controller;
+use crate::coordinator::Coordinators;
 use crate::error::Error;
-use crate::forward::{AppendQueues, Leaders, Logs, PartitionRef, reply};
-use crate::groups::{GroupCall, GroupReply, Groups};
+use crate::forward::{AppendQueues, Leaders, Logs};
+use crate::groups::GroupCoordinator;
 use crate::idempotence::ProducerIds;
 use crate::metadata::command::{Command, CommandRejection, CommandResult};
 use crate::metadata::image::{NodeProcess, Topic, VersionedImage};
@@ -91,7 +92,7 @@ struct Inner {
     leaders: Arc<Leaders>,
     logs: Logs,
     appends: Arc<AppendQueues>,
-    groups: Groups,
+    groups: Arc<Coordinators<GroupCoordinator>>,
     key_indexes: KeyIndexes,
     rates: Mutex<RateHistory>,
     changes: Changes,
@@ -141,7 +142,7 @@ impl Broker {
             logs: Logs::new(Arc::clone(&leaders)),
             appends: AppendQueues::new(Arc::clone(&leaders), &config.limits),
             leaders,
-            groups: Groups::start(&partitions, &fetch_context, &config.limits)?,
+            groups: Coordinators::start(&partitions, &fetch_context, &config.limits)?,
             key_indexes: KeyIndexes::default(),
             rates: Mutex::default(),
             changes: Changes::default(),
@@ -267,7 +268,7 @@ impl Broker {
     }
 
     /// The partitions of this node.
-    pub(crate) fn partitions(&self) -> &PartitionRegistry {
+    pub(crate) fn partitions(&self) -> &Arc<PartitionRegistry> {
         &self.inner.partitions
     }
 
@@ -284,21 +285,10 @@ impl Broker {
     /// Answers a call that another node makes for a client. It is never passed on.
     pub(crate) async fn answer_for_client(&self, request: &PeerRequest) -> PeerResponse {
         let result = match request.kind {
-            Kind::Group => match self.leaders().receive(request).await {
-                Ok(((of, call), _)) => Ok(reply(self.coordinate(&of, call).await)),
-                Err(error) => Err(error),
-            },
+            Kind::Group => self.groups().answer_peer(request).await,
             _ => self.leaders().answer(request).await,
         };
         PeerResponse { from: self.partitions().links().node(), result }
-    }
-
-    /// Has the coordinator of a partition of `__consumer_offsets` answer a call, if it is on this node.
-    pub(crate) async fn coordinate(&self, of: &PartitionRef, call: GroupCall) -> Result<GroupReply, Error> {
-        if self.is_draining() || !self.leaders().is_me(self.leaders().of(of)?.0) {
-            return Err(Error::LeaderUnavailable);
-        }
-        self.groups().coordinator(of.partition).await?.answer(call).await
     }
 
     /// The way to the leaders of all partitions.
@@ -316,8 +306,8 @@ impl Broker {
         &self.inner.appends
     }
 
-    /// The coordinators of consumer groups on this node.
-    pub(crate) fn groups(&self) -> &Groups {
+    /// The coordinators of consumer groups.
+    pub(crate) fn groups(&self) -> &Arc<Coordinators<GroupCoordinator>> {
         &self.inner.groups
     }
 

@@ -1,4 +1,177 @@
-//! Runs a state machine on a partition.
+//! Runs a [`StateMachine`] on each partition of its topic that this node leads, and calls it from any node.
+//!
+//! | file | subject |
+//! |---|---|
+//! | [`machine`] | the trait |
+//! | [`task`] | replays one partition, decides calls, appends, and answers |
+//! | [`wire`] | Kafka's encoding of the fields of records |
 
-pub(crate) mod task;
+mod machine;
+mod task;
 pub(crate) mod wire;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tidegate_types::{Limits, PartitionIndex, TopicName};
+use tokio::sync::watch;
+use tokio_util::task::AbortOnDropHandle;
+
+pub(crate) use self::machine::{Answer, InternalTopic, StateMachine, Step};
+use self::task::CallQueue;
+use crate::error::Error;
+use crate::forward::{Leaders, PartitionRef, Retry, reply};
+use crate::partition::RoleChange;
+use crate::peer::message::{PeerError, PeerRequest};
+use crate::replica_manager::PartitionRegistry;
+use crate::subscription::FetchContext;
+
+/// How long a call waits for the task of a partition that this node has just got.
+const TASK_WAIT: Duration = Duration::from_secs(5);
+
+/// The coordinators of one kind.
+pub(crate) struct Coordinators<M: StateMachine> {
+    leaders: Arc<Leaders>,
+    tasks: watch::Sender<BTreeMap<PartitionIndex, Task<M>>>,
+    /// Starts and ends the tasks.
+    supervisor: AbortOnDropHandle<()>,
+}
+
+struct Task<M: StateMachine> {
+    queue: CallQueue<M>,
+    handle: AbortOnDropHandle<()>,
+}
+
+/// Who gets a call without an answer, if the leader of its partition changes on the way.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Recipient {
+    PresentLeader,
+    AnyLeader,
+}
+
+impl<M: StateMachine> Coordinators<M> {
+    /// Starts and ends tasks as the node becomes the leader of their partitions, and loses them.
+    pub(crate) fn start(
+        registry: &Arc<PartitionRegistry>,
+        context: &Arc<FetchContext>,
+        limits: &Limits,
+    ) -> Result<Arc<Self>, Error> {
+        let name = TopicName::new(M::TOPIC.name).map_err(|error| Error::Internal(error.to_string()))?;
+        let tasks = watch::Sender::new(BTreeMap::new());
+        let supervisor = supervise(name, tasks.clone(), Arc::clone(registry), Arc::clone(context), limits.clone());
+        let supervisor = AbortOnDropHandle::new(tokio::spawn(supervisor));
+        Ok(Arc::new(Self { leaders: Arc::clone(&context.leaders), tasks, supervisor }))
+    }
+
+    /// Ends all tasks.
+    pub(crate) fn stop(&self) {
+        self.supervisor.abort();
+        self.tasks.borrow().values().for_each(|task| task.handle.abort());
+    }
+
+    /// Whether the metadata names this node as the coordinator of a partition.
+    pub(crate) fn is_local(&self, at: &PartitionRef) -> bool {
+        self.leaders.of(at).is_ok_and(|leader| self.leaders.is_me(leader.node))
+    }
+
+    /// Calls a coordinator on any node. While its partition has no leader, the call waits for one.
+    ///
+    /// # Errors
+    /// The call's own, [`Error::Overloaded`] and [`Error::LeaderUnavailable`]: nothing was changed. After the error of
+    /// a write, the change may have been made.
+    pub(crate) async fn call(&self, at: &PartitionRef, call: M::Call) -> Result<M::Reply, Error> {
+        if self.leaders.is_alone() {
+            return self.call_once(at, call).await;
+        }
+
+        let mut retry = Retry::new();
+        let mut may_be_done = false;
+        loop {
+            match self.call_once(at, call.clone()).await {
+                Err(Error::LeaderUnavailable | Error::NotLeader { .. }) => {}
+                Err(Error::WriteTimeout | Error::WriteOutcomeUnknown) if M::is_repeatable(&call) => may_be_done = true,
+                result => return result,
+            }
+            if !retry.again(&self.leaders).await {
+                return Err(if may_be_done { Error::WriteTimeout } else { Error::LeaderUnavailable });
+            }
+        }
+    }
+
+    /// One attempt of [`Coordinators::call`].
+    pub(crate) async fn call_once(&self, at: &PartitionRef, call: M::Call) -> Result<M::Reply, Error> {
+        let leader = self.leaders.of(at)?;
+        if self.leaders.is_me(leader.node) {
+            return self.call_local(at, call).await;
+        }
+        let (reply, _) = Box::pin(self.leaders.call_node(at, leader, M::KIND, &(at, call))).await?;
+        Ok(reply)
+    }
+
+    /// Sends a call whose answer does not matter, and that may be lost.
+    pub(crate) fn notify(self: &Arc<Self>, at: &PartitionRef, call: M::Call, recipient: Recipient) {
+        if !self.is_local(at) {
+            let this = Arc::clone(self);
+            let at = at.clone();
+            tokio::spawn(async move {
+                match recipient {
+                    Recipient::PresentLeader => this.call_once(&at, call).await.is_ok(),
+                    Recipient::AnyLeader => this.call(&at, call).await.is_ok(),
+                }
+            });
+        } else if let Some(task) = self.tasks.borrow().get(&at.partition) {
+            task.queue.notify(call);
+        }
+    }
+
+    /// Answers a message of the kind [`StateMachine::KIND`]. It is never passed on.
+    pub(crate) async fn answer_peer(&self, request: &PeerRequest) -> Result<Bytes, PeerError> {
+        let ((at, call), _) = self.leaders.receive(request).await?;
+        Ok(reply(self.call_local(&at, call).await))
+    }
+
+    async fn call_local(&self, at: &PartitionRef, call: M::Call) -> Result<M::Reply, Error> {
+        if self.leaders.is_stopping() || !self.leaders.is_me(self.leaders.of(at)?.node) {
+            return Err(Error::LeaderUnavailable);
+        }
+
+        let mut tasks = self.tasks.subscribe();
+        let started = tasks.wait_for(|tasks| tasks.contains_key(&at.partition));
+        let queue = match tokio::time::timeout(TASK_WAIT, started).await {
+            Ok(Ok(tasks)) => tasks[&at.partition].queue.clone(),
+            Ok(Err(_)) | Err(_) => return Err(Error::LeaderUnavailable),
+        };
+        queue.answer(call).await
+    }
+}
+
+/// Keeps one task for each partition of the topic `name` that this node leads.
+async fn supervise<M: StateMachine>(
+    name: TopicName,
+    tasks: watch::Sender<BTreeMap<PartitionIndex, Task<M>>>,
+    registry: Arc<PartitionRegistry>,
+    context: Arc<FetchContext>,
+    limits: Limits,
+) {
+    let mut roles = registry.role_changes(&name);
+    loop {
+        let (index, role) = roles.next().await;
+        tasks.send_modify(|tasks| drop(tasks.remove(&index)));
+
+        let topic = context.metadata.borrow().image.topic(name.as_str()).cloned();
+        let is_leading = matches!(role, RoleChange::Leading { .. });
+        if let Some(partition) = topic.filter(|_| is_leading).and_then(|topic| registry.get(topic.id, index).ok()) {
+            let (queue, handle) = task::start(partition, Arc::clone(&context), limits.clone());
+            tasks.send_modify(|tasks| drop(tasks.insert(index, Task { queue, handle })));
+        }
+    }
+}
+
+impl<M: StateMachine> fmt::Debug for Coordinators<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Coordinators").field("topic", &M::TOPIC.name).finish_non_exhaustive()
+    }
+}

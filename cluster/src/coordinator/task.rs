@@ -1,7 +1,7 @@
-//! The task that owns the groups of one partition of `__consumer_offsets`.
+//! The task that owns the state machine of one partition. It is the only writer of that partition.
 //!
 //! ```text
-//!   operations ─> queue ─> all that wait are decided ─> one append ─> high watermark ─> answers
+//!   calls ─> queue ─> all that wait are decided ─> one append ─> high watermark ─> answers
 //! ```
 //!
 //! An answer leaves only when the records that it depends on are acknowledged. If an append fails, the log has another
@@ -15,189 +15,189 @@ use tidegate_types::limits::{BATCH_BYTES_MAX, BATCH_HEADER_BYTES};
 use tidegate_types::{Encoding, Limits, RecordSetBuilder, StoredBatches};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until};
+use tokio_util::task::AbortOnDropHandle;
 
+use super::machine::{Answer, StateMachine, Step};
 use crate::append::{Acks, Payload};
 use crate::error::Error;
 use crate::forward::Log;
-use crate::groups::calls::{GroupCall, GroupReply};
-use crate::groups::coordinator::{Coordinator, Step};
-use crate::groups::log_record::{decode, encode};
-use crate::metadata::image::VersionedImage;
+use crate::metadata::image::{MetadataImage, VersionedImage};
 use crate::partition::Partition;
 use crate::subscription::{FetchContext, FetchLimits, OffsetReset, ReadBound, StartPosition, Subscription};
 
-/// Operations that wait for one coordinator.
+/// Calls that wait for one coordinator.
 const QUEUE_MAX: usize = 20_000;
-/// Operations that are decided together.
-const STEP_OPERATIONS: usize = 1_000;
-/// After this many records, a step takes no more operations.
+/// Calls that are decided together.
+const STEP_CALLS: usize = 1_000;
+/// After this many records, a step takes no more calls.
 const STEP_RECORDS: usize = 5_000;
-/// The size of a batch, without its last record. Each request of a client fits: after a crash, its offsets are there or
+/// The size of a batch, without its last record. Each request of a client fits: after a crash, its records are there or
 /// not.
 const BATCH_BYTES: usize = BATCH_BYTES_MAX - (1 << 20);
 /// How long an append may take before the log is read again.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait before the log is read again after an error.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
-/// How long an operation waits for its answer.
-const OPERATION_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a call waits for its answer.
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-type Answer = Box<dyn FnOnce(Result<(), Error>) + Send>;
-/// Decides an operation. Returns `None` if nobody waits for its answer any more; then it has changed nothing.
-type Operation = Box<dyn FnOnce(&mut Coordinator, &mut Step) -> Option<Answer> + Send>;
-
-/// The way to the coordinator of one partition.
-#[derive(Debug, Clone)]
-pub(crate) struct CoordinatorHandle {
-    operations: mpsc::Sender<Operation>,
+/// A call in the queue.
+struct Queued<M: StateMachine> {
+    call: M::Call,
+    caller: Option<Caller<M::Reply>>,
 }
 
-impl CoordinatorHandle {
-    /// Starts the task of a partition that this node leads.
-    pub(crate) fn start(
-        partition: Arc<Partition>,
-        context: Arc<FetchContext>,
-        limits: Limits,
-    ) -> (Self, tokio::task::AbortHandle) {
-        let (operations, queue) = mpsc::channel(QUEUE_MAX);
-        let metadata = context.metadata.clone();
-        let task = CoordinatorTask { partition, context, limits, metadata, coordinator: Coordinator::default() };
-        (Self { operations }, tokio::spawn(task.run(queue)).abort_handle())
-    }
+struct Caller<R> {
+    answer: oneshot::Sender<Result<Answer<R>, Error>>,
+    /// Set before the call is decided.
+    is_begun: Arc<AtomicBool>,
+}
 
+impl<R> Caller<R> {
+    /// Returns whether the caller still waits. If not, its call must change nothing.
+    fn begin(&self) -> bool {
+        self.is_begun.store(true, Ordering::SeqCst);
+        !self.answer.is_closed()
+    }
+}
+
+/// The way to the task of one partition.
+pub(super) struct CallQueue<M: StateMachine>(mpsc::Sender<Queued<M>>);
+
+impl<M: StateMachine> Clone for CallQueue<M> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
+
+impl<M: StateMachine> CallQueue<M> {
     /// Answers a call when the records that it has made are acknowledged.
-    ///
-    /// # Errors
-    /// The call's own, [`Error::Overloaded`] and [`Error::LeaderUnavailable`]: nothing was changed. After
-    /// [`Error::WriteTimeout`] the change may have been made.
-    pub(crate) async fn answer(&self, call: GroupCall) -> Result<GroupReply, Error> {
-        let GroupCall::News { group, member, call, wait } = call else {
-            return self.run(|groups, step| groups.answer(step, call)).await?;
-        };
-        if let Some(mut news) = self.run(move |groups, _| groups.news(group, member, call)).await? {
-            let _ = tokio::time::timeout(wait, news.changed()).await;
-        }
-        Ok(GroupReply::Done)
-    }
-
-    async fn run<T: Send + 'static>(
-        &self,
-        decide: impl FnOnce(&mut Coordinator, &mut Step) -> T + Send + 'static,
-    ) -> Result<T, Error> {
-        let (sender, mut result) = oneshot::channel();
+    pub(super) async fn answer(&self, call: M::Call) -> Result<M::Reply, Error> {
+        let (answer, mut result) = oneshot::channel();
         let is_begun = Arc::new(AtomicBool::new(false));
-        let begins = Arc::clone(&is_begun);
-        let operation: Operation = Box::new(move |coordinator, step| {
-            begins.store(true, Ordering::SeqCst);
-            if sender.is_closed() {
-                return None;
-            }
-            let result = decide(coordinator, step);
-            Some(Box::new(move |written: Result<(), Error>| _ = sender.send(written.map(|()| result))))
-        });
-        self.operations.try_send(operation).map_err(|error| match error {
-            mpsc::error::TrySendError::Full(_) => {
-                Error::Overloaded { what: "requests waiting for the coordinator of the group" }
-            }
+        let caller = Some(Caller { answer, is_begun: Arc::clone(&is_begun) });
+        self.0.try_send(Queued { call, caller }).map_err(|error| match error {
+            mpsc::error::TrySendError::Full(_) => Error::Overloaded { what: M::QUEUE },
             mpsc::error::TrySendError::Closed(_) => Error::LeaderUnavailable,
         })?;
-        match tokio::time::timeout(OPERATION_TIMEOUT, &mut result).await {
-            Ok(Ok(result)) => result,
-            Ok(Err(_)) | Err(_) => {
-                // From here on the operation does not begin any more.
-                result.close();
-                Err(if is_begun.load(Ordering::SeqCst) { Error::WriteTimeout } else { Error::LeaderUnavailable })
+
+        let Ok(Ok(answer)) = tokio::time::timeout(CALL_TIMEOUT, &mut result).await else {
+            // From here on the call does not begin any more.
+            result.close();
+            return Err(if is_begun.load(Ordering::SeqCst) { Error::WriteTimeout } else { Error::LeaderUnavailable });
+        };
+        match answer? {
+            Answer::Now(reply) => Ok(reply),
+            Answer::After { mut change, at_most, reply } => {
+                let _ = tokio::time::timeout(at_most, change.changed()).await;
+                Ok(reply)
             }
         }
     }
 
-    /// Queues an operation without an answer. It is left out if the queue is full.
-    pub(crate) fn notify(&self, call: GroupCall) {
-        let operation: Operation = Box::new(move |coordinator, step| {
-            let _ = coordinator.answer(step, call);
-            Some(Box::new(|_| {}))
-        });
-        // The session timeout has the same effect later.
-        let _ = self.operations.try_send(operation);
+    /// Queues a call without an answer. It is left out if the queue is full.
+    pub(super) fn notify(&self, call: M::Call) {
+        let _ = self.0.try_send(Queued { call, caller: None });
     }
 }
 
-struct CoordinatorTask {
+/// Starts the task of a partition that this node leads.
+pub(super) fn start<M: StateMachine>(
+    partition: Arc<Partition>,
+    context: Arc<FetchContext>,
+    limits: Limits,
+) -> (CallQueue<M>, AbortOnDropHandle<()>) {
+    let (sender, queue) = mpsc::channel(QUEUE_MAX);
+    let metadata = context.metadata.clone();
+    let task = CoordinatorTask { partition, context, limits, metadata, image: Arc::default(), machine: M::default() };
+    (CallQueue(sender), AbortOnDropHandle::new(tokio::spawn(task.run(queue))))
+}
+
+struct CoordinatorTask<M> {
     partition: Arc<Partition>,
     context: Arc<FetchContext>,
     limits: Limits,
     metadata: watch::Receiver<VersionedImage>,
-    coordinator: Coordinator,
+    /// The metadata that the machine has.
+    image: Arc<MetadataImage>,
+    machine: M,
 }
 
-impl CoordinatorTask {
-    async fn run(mut self, mut queue: mpsc::Receiver<Operation>) {
+impl<M: StateMachine> CoordinatorTask<M> {
+    async fn run(mut self, mut queue: mpsc::Receiver<Queued<M>>) {
         let mut is_loaded = false;
         loop {
             if !is_loaded && let Err(error) = self.load().await {
-                tracing::warn!(partition = %self.partition.id(), %error, "the groups of the partition cannot be read; trying again");
+                tracing::warn!(partition = %self.partition.id(), %error, "the state of a coordinator cannot be read; trying again");
                 tokio::time::sleep(RETRY_AFTER).await;
                 continue;
             }
             let first = tokio::select! {
-                operation = queue.recv() => match operation {
-                    Some(operation) => Some(operation),
+                call = queue.recv() => match call {
+                    Some(call) => Some(call),
                     None => return,
                 },
                 _ = self.metadata.changed() => None,
-                () = at(self.coordinator.next_check()) => None,
+                () = at(self.machine.next_check()) => None,
             };
             is_loaded = self.step(first, &mut queue).await;
         }
     }
 
-    fn begin_step(&self) -> Step {
+    fn begin_step(&self) -> Step<M::Record> {
         Step { now: Instant::now(), wall: self.context.clock.wall(), records: Vec::new() }
     }
 
-    /// Decides the operations that wait, writes their records and sends the answers. Returns false if the write failed.
-    async fn step(&mut self, first: Option<Operation>, queue: &mut mpsc::Receiver<Operation>) -> bool {
+    /// Decides the calls that wait, writes their records and sends the answers. Returns false if the write failed.
+    async fn step(&mut self, first: Option<Queued<M>>, queue: &mut mpsc::Receiver<Queued<M>>) -> bool {
         let mut step = self.begin_step();
         let image = Arc::clone(&self.metadata.borrow_and_update().image);
-        // Most coordinators of a node have no groups.
-        if !Arc::ptr_eq(&image, &self.coordinator.image) && (first.is_some() || !self.coordinator.groups.is_empty()) {
-            self.coordinator.refresh(image, &mut step);
+        // Most machines of a node are empty.
+        if !Arc::ptr_eq(&image, &self.image) && (first.is_some() || !self.machine.is_empty()) {
+            self.image = Arc::clone(&image);
+            self.machine.refresh(image, &mut step);
         }
+
         let mut answers = Vec::new();
         let mut next = first;
-        while let Some(operation) = next {
-            answers.extend(operation(&mut self.coordinator, &mut step));
-            let is_full = answers.len() >= STEP_OPERATIONS || step.records.len() >= STEP_RECORDS;
+        while let Some(Queued { call, caller }) = next {
+            if caller.as_ref().is_none_or(Caller::begin) {
+                answers.push((caller, self.machine.answer(call, &mut step)));
+            }
+            let is_full = answers.len() >= STEP_CALLS || step.records.len() >= STEP_RECORDS;
             next = if is_full { None } else { queue.try_recv().ok() };
         }
-        // Afterwards, because the calls of members may have waited.
+        // Afterwards, because calls that renew a time limit may have waited.
         if queue.is_empty() {
-            self.coordinator.expire(&mut step);
+            self.machine.expire(&mut step);
         }
+
         let written = self.write(&step).await;
         let is_written = written.is_ok();
         if let Err(error) = &written {
-            tracing::warn!(partition = %self.partition.id(), %error, "changes of groups were not written; reading the log again");
+            tracing::warn!(partition = %self.partition.id(), %error, "changes of a coordinator were not written; reading the log again");
         }
-        for answer in answers {
-            answer(written.clone());
+        for (caller, answer) in answers {
+            if let Some(caller) = caller {
+                let _ = caller.answer.send(written.clone().and(answer));
+            }
         }
         is_written
     }
 
     /// Appends the records of a step, and waits until the high watermark has passed them. One batch holds all of them,
     /// unless it would be too large.
-    async fn write(&self, step: &Step) -> Result<(), Error> {
+    async fn write(&self, step: &Step<M::Record>) -> Result<(), Error> {
         let mut pending = Vec::new();
         let mut records = step.records.iter().peekable();
         while records.peek().is_some() {
             let mut set = RecordSetBuilder::with_capacity(&self.limits, step.records.len(), 256);
             while set.bytes() + BATCH_HEADER_BYTES < BATCH_BYTES
-                && let Some((group, record)) = records.next()
+                && let Some(record) = records.next()
             {
-                let (key, value) = encode(group, record);
+                let (key, value) = M::encode(record);
                 set.push(step.wall, Encoding::Unknown, Some(&key), value.as_deref(), std::iter::empty())
-                    .map_err(|error| Error::Internal(format!("a group's record is too large: {error}")))?;
+                    .map_err(|error| Error::Internal(format!("a coordinator's record is too large: {error}")))?;
             }
             let set = set.finish();
             let bytes = set.bytes() + BATCH_HEADER_BYTES;
@@ -214,29 +214,22 @@ impl CoordinatorTask {
         Ok(())
     }
 
-    /// Reads the groups from the log.
+    /// Reads the state from the log.
     async fn load(&mut self) -> Result<(), Error> {
         let end = self.settled_end().await?;
         let from = vec![(Log::Local(Arc::clone(&self.partition)), StartPosition::Earliest)];
         let context = Arc::clone(&self.context);
         let mut log = Subscription::new(context, from, OffsetReset::Earliest, ReadBound::HighWatermark).await?;
-        let mut coordinator = Coordinator::default();
+        let mut machine = M::default();
         let limits = FetchLimits { max_bytes: 4 << 20, min_bytes: 0, max_wait: Duration::ZERO, max_offsets: None };
         while let Some(fetched) = log.next(limits).await?.pop() {
             for batch in StoredBatches::new(fetched.batches.clone()) {
                 let batch = batch?;
-                if batch.header.is_control() {
-                    continue;
-                }
                 for record in &batch.records()? {
                     let record = record?;
-                    let Some(key) = record.key else { continue };
-                    let decoded = decode(key, record.value);
-                    let decoded = decoded
-                        .map_err(|error| Error::Internal(format!("the record at offset {}: {error}", record.offset)))?;
-                    if let Some((group, entry)) = decoded {
-                        coordinator.replay(group, &entry, record.timestamp);
-                    }
+                    let unreadable =
+                        |error| Error::Internal(format!("the record at offset {}: {error}", record.offset));
+                    machine.replay(&batch.header, &record).map_err(unreadable)?;
                 }
             }
             if fetched.next_offset >= end {
@@ -244,9 +237,9 @@ impl CoordinatorTask {
             }
         }
         let mut step = self.begin_step();
-        let image = Arc::clone(&self.metadata.borrow_and_update().image);
-        coordinator.begin(image, &mut step);
-        self.coordinator = coordinator;
+        self.image = Arc::clone(&self.metadata.borrow_and_update().image);
+        machine.begin(Arc::clone(&self.image), &mut step);
+        self.machine = machine;
         self.write(&step).await
     }
 

@@ -150,7 +150,7 @@ impl Forward {
     /// [`Error::Overloaded`]; [`Error::LeaderUnavailable`] if too many appends wait for partitions without a leader.
     pub(crate) fn reserve(self, bytes: usize) -> Result<Slot, Error> {
         let queues = &self.queues;
-        let leader = queues.leaders.of(&self.of).ok().map(|(node, _)| node);
+        let leader = queues.leaders.of(&self.of).ok().map(|leader| leader.node);
         let share = queues
             .admit_for(leader, bytes)
             .map_err(|error| if leader.is_some() { error } else { Error::LeaderUnavailable })?;

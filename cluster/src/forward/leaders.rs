@@ -44,6 +44,13 @@ pub(crate) struct Leaders {
     draining: CancellationToken,
 }
 
+/// The leader of a partition, as the metadata names it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct LeaderAndEpoch {
+    pub(crate) node: NodeId,
+    pub(crate) epoch: LeaderEpoch,
+}
+
 /// The pauses between the attempts of one request.
 #[derive(Debug)]
 pub(crate) struct Retry {
@@ -95,7 +102,7 @@ impl Leaders {
     }
 
     /// Whether the node stops. No request waits for a leader then.
-    pub(super) fn is_stopping(&self) -> bool {
+    pub(crate) fn is_stopping(&self) -> bool {
         self.draining.is_cancelled()
     }
 
@@ -122,7 +129,7 @@ impl Leaders {
     ///
     /// # Errors
     /// [`Error::TopicNotFound`], [`Error::PartitionNotFound`], [`Error::LeaderUnavailable`].
-    pub(crate) fn of(&self, partition: &PartitionRef) -> Result<(NodeId, LeaderEpoch), Error> {
+    pub(crate) fn of(&self, partition: &PartitionRef) -> Result<LeaderAndEpoch, Error> {
         leader_in(&self.metadata.borrow().image, partition)
     }
 
@@ -166,7 +173,7 @@ impl Leaders {
         loop {
             let mut by_leader = BTreeMap::<_, Vec<_>>::new();
             for partition in &partitions {
-                let leader = self.of(&PartitionRef::new(topic, *partition)).ok().map(|(node, _)| node);
+                let leader = self.of(&PartitionRef::new(topic, *partition)).ok().map(|leader| leader.node);
                 by_leader.entry(leader).or_default().push(*partition);
             }
 
@@ -202,7 +209,7 @@ impl Leaders {
         batches: &[Bytes],
     ) -> Result<(T, Bytes), Error> {
         let leader = self.of(of)?;
-        if self.is_me(leader.0) {
+        if self.is_me(leader.node) {
             return read_reply(&Box::pin(self.own.answer(call, batches.concat().into())).await);
         }
         self.call_waiting(of, leader, Kind::Partition, &call, batches, call.wait()).await
@@ -216,7 +223,7 @@ impl Leaders {
     pub(crate) async fn call_node<T: DeserializeOwned>(
         &self,
         of: &PartitionRef,
-        leader: (NodeId, LeaderEpoch),
+        leader: LeaderAndEpoch,
         kind: Kind,
         call: &(impl Serialize + Sync),
     ) -> Result<(T, Bytes), Error> {
@@ -227,19 +234,19 @@ impl Leaders {
     async fn call_waiting<T: DeserializeOwned>(
         &self,
         of: &PartitionRef,
-        leader: (NodeId, LeaderEpoch),
+        leader: LeaderAndEpoch,
         kind: Kind,
         call: &(impl Serialize + Sync),
         batches: &[Bytes],
         wait: Duration,
     ) -> Result<(T, Bytes), Error> {
-        let client = self.own.registry.links().client(leader.0).map_err(|_| Error::LeaderUnavailable)?;
+        let client = self.own.registry.links().client(leader.node).map_err(|_| Error::LeaderUnavailable)?;
         let mut metadata = self.metadata.clone();
         let body = encode(&Envelope { version: metadata.borrow().version, call }, batches);
         let replaced = async {
             let _ = metadata.wait_for(|now| leader_in(&now.image, of).ok() != Some(leader)).await;
             let is_fenced = |now: &VersionedImage| {
-                now.image.nodes.get(&leader.0).is_none_or(|node| node.state == NodeState::Fenced)
+                now.image.nodes.get(&leader.node).is_none_or(|node| node.state == NodeState::Fenced)
             };
             let _ = timeout(HAND_OVER_MAX, metadata.wait_for(is_fenced)).await;
             sleep(FORMER_LEADER_WAIT).await;
@@ -249,7 +256,7 @@ impl Leaders {
             answer = Box::pin(client.call(kind, body, wait + CALL_MARGIN)) => match answer {
                 Ok(answer) => read_reply(&answer),
                 Err(error) => {
-                    tracing::debug!(leader = %leader.0, %error, "a forwarded call has failed");
+                    tracing::debug!(leader = %leader.node, %error, "a forwarded call has failed");
                     Err(if error.may_have_effect() { Error::WriteTimeout } else { Error::LeaderUnavailable })
                 }
             },
@@ -321,9 +328,9 @@ pub(super) fn state_in<'i>(image: &'i MetadataImage, of: &PartitionRef) -> Resul
     topic.partition(of.partition).ok_or_else(missing)
 }
 
-fn leader_in(image: &MetadataImage, of: &PartitionRef) -> Result<(NodeId, LeaderEpoch), Error> {
+fn leader_in(image: &MetadataImage, of: &PartitionRef) -> Result<LeaderAndEpoch, Error> {
     let state = state_in(image, of)?;
-    Ok((state.leader.ok_or(Error::LeaderUnavailable)?, state.leader_epoch))
+    Ok(LeaderAndEpoch { node: state.leader.ok_or(Error::LeaderUnavailable)?, epoch: state.leader_epoch })
 }
 
 fn read_reply<T: DeserializeOwned>(reply: &Bytes) -> Result<(T, Bytes), Error> {

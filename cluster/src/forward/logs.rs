@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use super::answers::search;
-use super::leaders::{Leaders, Retry, state_in};
+use super::leaders::{LeaderAndEpoch, Leaders, Retry, state_in};
 use super::log_state::{LogState, LogStates};
 use super::messages::{PartitionCall, PartitionRef, Search};
 use super::remote_error::RemoteError;
@@ -80,23 +80,24 @@ impl Logs {
     }
 
     async fn describe_once(&self, wanted: Vec<TopicPartition>, states: &mut LogStates) {
-        let mut remote = BTreeMap::<NodeId, (LeaderEpoch, Vec<PartitionRef>)>::new();
+        let mut remote = BTreeMap::<NodeId, (LeaderAndEpoch, Vec<PartitionRef>)>::new();
         for partition in wanted {
             match self.leaders.find(&partition).and_then(|of| Ok((self.leaders.of(&of)?, of))) {
-                Ok(((node, epoch), of)) if !self.leaders.is_me(node) => {
-                    remote.entry(node).or_insert((epoch, Vec::new())).1.push(of)
+                Ok((leader, of)) if !self.leaders.is_me(leader.node) => {
+                    let (_, partitions) = remote.entry(leader.node).or_insert((leader, Vec::new()));
+                    partitions.push(of);
                 }
                 found => _ = states.0.insert(partition, found.and_then(|(_, of)| self.leaders.own.describe(&of))),
             }
         }
-        let calls = remote.into_iter().map(|(node, (epoch, partitions))| self.ask((node, epoch), partitions));
+        let calls = remote.into_values().map(|(leader, partitions)| self.ask(leader, partitions));
         states.0.extend(join_all(calls.collect::<Vec<_>>()).await.into_iter().flatten());
     }
 
     /// Asks another node. `leader` is that of the first partition.
     async fn ask(
         &self,
-        leader: (NodeId, LeaderEpoch),
+        leader: LeaderAndEpoch,
         partitions: Vec<PartitionRef>,
     ) -> Vec<(TopicPartition, Result<LogState, Error>)> {
         let call = PartitionCall::Describe { partitions: partitions.clone() };
@@ -115,11 +116,7 @@ impl Logs {
 
     /// The log of a partition that this node leads.
     fn local(&self, partition: &TopicPartition) -> Option<Log> {
-        let of = self
-            .leaders
-            .find(partition)
-            .ok()
-            .filter(|of| self.leaders.of(of).is_ok_and(|(node, _)| self.leaders.is_me(node)))?;
+        let of = self.leaders.find(partition).ok()?;
         self.leaders.own.get(&of).ok().map(Log::Local)
     }
 

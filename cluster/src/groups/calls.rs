@@ -117,16 +117,9 @@ pub(crate) enum GroupReply {
     Done,
 }
 
-impl GroupCall {
-    /// Whether a second copy has the same result as the first.
-    pub(crate) fn is_repeatable(&self) -> bool {
-        !matches!(self, Self::Leave { .. } | Self::Commit { .. } | Self::Delete { .. } | Self::DeleteOffsets { .. })
-    }
-}
-
 impl GroupCoordinator {
     /// Decides a call. [`GroupCall::News`] is answered at once.
-    pub(crate) fn answer(&mut self, step: &mut Step, call: GroupCall) -> Result<GroupReply, Error> {
+    pub(super) fn decide(&mut self, step: &mut Step, call: GroupCall) -> Result<GroupReply, Error> {
         Ok(match call {
             GroupCall::Prepare { group, .. } => GroupReply::Prepared(self.known_topics(&group)),
             GroupCall::Join { group, member, presented, subscription, starts, takes_over, caller } => {

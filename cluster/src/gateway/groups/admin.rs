@@ -61,9 +61,13 @@ impl Gateway {
             return Err(error);
         }
         let coordinators = self.coordinators();
-        for listed in
-            join_all(coordinators.iter().map(|coordinator| self.ask(coordinator, GroupCall::List)).collect::<Vec<_>>())
-                .await
+        for listed in join_all(
+            coordinators
+                .iter()
+                .map(|coordinator| self.broker.groups().call(coordinator, GroupCall::List))
+                .collect::<Vec<_>>(),
+        )
+        .await
         {
             let GroupReply::Listed(groups) = listed? else { return Err(unexpected()) };
             all.push(groups);
@@ -81,7 +85,11 @@ impl Gateway {
         if self.broker.topic(OFFSETS_TOPIC).is_err() {
             return Err(not_found());
         }
-        let described = self.ask(&self.coordinator(group).await?, GroupCall::Describe { group: group.clone() }).await?;
+        let described = self
+            .broker
+            .groups()
+            .call(&self.coordinator(group).await?, GroupCall::Describe { group: group.clone() })
+            .await?;
         let GroupReply::Described(description) = described else { return Err(unexpected()) };
         let mut description = description.ok_or_else(not_found)?;
         description.summary.owner.take_if(|_| !self.sees_cluster());
@@ -189,7 +197,7 @@ impl Gateway {
         let caller = self.owner().filter(|_| !is_restore);
 
         let commit = GroupCall::Commit { group: group.clone(), member, commits: checked, caller };
-        self.ask(&self.coordinator(group).await?, commit).await.map(|_| ())
+        self.broker.groups().call(&self.coordinator(group).await?, commit).await.map(|_| ())
     }
 
     /// Deletes a group's offsets in a topic that none of its members reads.
@@ -211,7 +219,7 @@ impl Gateway {
         }
 
         let call = GroupCall::DeleteOffsets { group: group.clone(), topic };
-        self.ask(&self.coordinator(group).await?, call).await.map(|_| ())
+        self.broker.groups().call(&self.coordinator(group).await?, call).await.map(|_| ())
     }
 
     /// Deletes a group without members, and its offsets.
@@ -224,6 +232,6 @@ impl Gateway {
         if self.broker.topic(OFFSETS_TOPIC).is_err() {
             return Err(CommitError::GroupNotFound(id).into());
         }
-        self.ask(&self.coordinator(group).await?, GroupCall::Delete { group: id }).await.map(|_| ())
+        self.broker.groups().call(&self.coordinator(group).await?, GroupCall::Delete { group: id }).await.map(|_| ())
     }
 }

@@ -6,6 +6,7 @@ use tidegate_types::{GroupId, MemberId};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::coordinator::Recipient;
 use crate::error::Error;
 use crate::forward::PartitionRef;
 use crate::gateway::Gateway;
@@ -20,7 +21,8 @@ const NOTICE_TIME: Duration = Duration::from_secs(1);
 pub(super) struct DisconnectGuard<'c> {
     pub(super) gateway: &'c Gateway,
     pub(super) coordinator: &'c PartitionRef,
-    pub(super) ids: (&'c GroupId, &'c MemberId),
+    pub(super) group: &'c GroupId,
+    pub(super) member: &'c MemberId,
     /// The number of the call.
     pub(super) call: Option<u64>,
 }
@@ -34,14 +36,15 @@ impl DisconnectGuard<'_> {
     pub(super) async fn allow_processing(&self, idle_at: Option<Instant>) -> Result<(), Error> {
         let Some(end) = self.end(MemberTimeout::Processing) else { return Ok(()) };
         if idle_at.is_some_and(|at| at <= Instant::now() + NOTICE_TIME) {
-            return Box::pin(self.gateway.ask(self.coordinator, end)).await.map(drop);
+            return Box::pin(self.gateway.broker.groups().call(self.coordinator, end)).await.map(drop);
         }
-        self.gateway.tell(self.coordinator, end);
+        // If the coordinator has just moved, the next one must learn of it.
+        self.gateway.broker.groups().notify(self.coordinator, end, Recipient::AnyLeader);
         Ok(())
     }
 
     fn end(&self, timeout: MemberTimeout) -> Option<GroupCall> {
-        let (group, member) = self.ids;
+        let Self { group, member, .. } = *self;
         self.call.map(|call| GroupCall::EndCall { group: group.clone(), member: member.clone(), call, timeout })
     }
 
@@ -51,8 +54,9 @@ impl DisconnectGuard<'_> {
             // Without the sender the member was removed, which the next call reports.
             let _ = news.changed().await;
         } else if let Some(call) = self.call {
-            let news = GroupCall::News { group: self.ids.0.clone(), member: self.ids.1.clone(), call, wait: NEWS_WAIT };
-            let _ = Box::pin(self.gateway.ask_once(self.coordinator, news)).await;
+            let news =
+                GroupCall::News { group: self.group.clone(), member: self.member.clone(), call, wait: NEWS_WAIT };
+            let _ = Box::pin(self.gateway.broker.groups().call_once(self.coordinator, news)).await;
         }
     }
 }
@@ -60,7 +64,7 @@ impl DisconnectGuard<'_> {
 impl Drop for DisconnectGuard<'_> {
     fn drop(&mut self) {
         if let Some(end) = self.end(MemberTimeout::Session { wait: Duration::ZERO }) {
-            self.gateway.tell(self.coordinator, end);
+            self.gateway.broker.groups().notify(self.coordinator, end, Recipient::PresentLeader);
         }
     }
 }

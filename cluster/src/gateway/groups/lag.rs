@@ -55,7 +55,7 @@ impl Gateway {
     /// in time are left out.
     pub async fn group_stats(&self, max: usize) -> GroupStats {
         let deadline = Instant::now() + STATS_TIMEOUT;
-        let own = self.coordinators().into_iter().filter(|coordinator| self.coordinates(coordinator));
+        let own = self.coordinators().into_iter().filter(|coordinator| self.broker.groups().is_local(coordinator));
         let GroupPositions { positions, logs, .. } = self.group_positions(own.collect(), deadline).await;
         let unlisted = positions.len().saturating_sub(max);
         let mut listed = Vec::with_capacity(positions.len() - unlisted);
@@ -104,7 +104,7 @@ impl Gateway {
     pub(crate) async fn ask_offsets(&self, coordinator: &PartitionRef, deadline: Instant) -> Option<OffsetsByTopic> {
         let call =
             if self.broker.metadata().image.has_evidence() { GroupCall::OffsetsByTopic } else { GroupCall::Offsets };
-        match timeout_at(deadline, self.ask_once(coordinator, call)).await.ok()?.ok()? {
+        match timeout_at(deadline, self.broker.groups().call_once(coordinator, call)).await.ok()?.ok()? {
             GroupReply::OffsetsByTopic(offsets) => Some(offsets),
             GroupReply::Offsets(list) => Some(OffsetsByTopic::from_list(list)),
             _ => None,

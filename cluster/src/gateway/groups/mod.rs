@@ -95,7 +95,9 @@ impl Gateway {
         let member = member.clone();
         let presented = cursor.map(|cursor| cursor.presented);
         let prepare = GroupCall::Prepare { group: group.clone(), member: member.clone() };
-        let GroupReply::Prepared(known) = self.ask(&coordinator, prepare).await? else { return Err(unexpected()) };
+        let GroupReply::Prepared(known) = self.broker.groups().call(&coordinator, prepare).await? else {
+            return Err(unexpected());
+        };
         let starts = self.starts(&subscription, start, &known).await?;
         let join = GroupCall::Join { group, member, presented, subscription, starts, takes_over, caller: self.owner() };
         let state = self.ask_member(&coordinator, join).await?;
@@ -158,7 +160,7 @@ impl Gateway {
             None => None,
         };
         let leave = GroupCall::Leave { group: group.clone(), member: member.clone(), progress, holds };
-        if let GroupReply::Left(was_there) = self.ask(&coordinator, leave).await? {
+        if let GroupReply::Left(was_there) = self.broker.groups().call(&coordinator, leave).await? {
             Ok(was_there)
         } else {
             Err(unexpected())
@@ -176,7 +178,7 @@ impl Gateway {
         // A node that is cut off would otherwise wait for the coordinator until the end of a long poll.
         let reply = tokio::select! {
             biased;
-            reply = self.ask(coordinator, call) => reply?,
+            reply = self.broker.groups().call(coordinator, call) => reply?,
             () = self.until_unconfirmed() => return Err(Error::Unconfirmed),
         };
         if let GroupReply::Member(state) = reply { Ok(*state) } else { Err(unexpected()) }
@@ -246,7 +248,7 @@ impl Gateway {
         let mut known = self.sought(cursor, poll).await?;
         let mut before = None;
         let mut rejected = Vec::new();
-        let mut guard = DisconnectGuard { gateway: self, coordinator: &coordinator, ids: (group, member), call: None };
+        let mut guard = DisconnectGuard { gateway: self, coordinator: &coordinator, group, member, call: None };
         loop {
             let progress = self.progress(cursor, poll.acknowledges && before.is_none()).await;
             let called_at = Instant::now();

@@ -13,6 +13,7 @@ use tidegate_types::{Encoding, NodeId, PartitionIndex};
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
+use crate::coordinator::InternalTopic;
 use crate::error::Error;
 use crate::gateway::produce::options::ProduceOptions;
 use crate::gateway::produce::request_identity::RequestIdentity;
@@ -120,7 +121,7 @@ impl Gateway {
 
     /// Finds or creates the topic.
     pub(super) async fn audit_topic(&self) -> Result<Arc<Topic>, Error> {
-        self.internal_topic(AUDIT_TOPIC, 3, &CONFIG).await
+        self.internal_topic(InternalTopic { name: AUDIT_TOPIC, partitions: 3, config: &CONFIG }).await
     }
 
     /// Begins a write with the idempotency key `key`.

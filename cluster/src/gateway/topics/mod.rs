@@ -13,6 +13,7 @@ use uuid::Uuid;
 
 use super::Gateway;
 use super::description::{EnsureOutcome, NewTopic, PartitionDescription, TopicChange, TopicDescription};
+use crate::coordinator::InternalTopic;
 use crate::error::{Difference, Error, Violation};
 use crate::faults::Availability;
 use crate::forward::{LeaderWait, LogState, LogStates};
@@ -200,12 +201,8 @@ impl Gateway {
     }
 
     /// An internal topic, which is created if it is missing.
-    pub(super) async fn internal_topic(
-        &self,
-        name: &str,
-        partitions: u32,
-        config: &[(&str, &str)],
-    ) -> Result<Arc<Topic>, Error> {
+    pub(super) async fn internal_topic(&self, topic: InternalTopic) -> Result<Arc<Topic>, Error> {
+        let InternalTopic { name, partitions, config } = topic;
         if let Ok(topic) = self.broker.topic(name) {
             return Ok(topic);
         }

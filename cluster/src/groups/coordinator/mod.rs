@@ -20,21 +20,15 @@ use super::state::{Group, GroupSubscription, has, partitions};
 use crate::error::MemberError;
 use crate::metadata::image::{MetadataImage, Topic};
 
-/// The time of some operations, and the records that they have made. They are written together.
-#[derive(Debug)]
-pub(crate) struct Step {
-    pub(crate) now: Instant,
-    pub(crate) wall: Timestamp,
-    pub(crate) records: Vec<(GroupId, GroupRecord)>,
-}
+pub(super) type Step = crate::coordinator::Step<(GroupId, GroupRecord)>;
 
 /// The groups, as if all records of the current [`Step`] were written.
 #[derive(Debug, Default)]
 pub(crate) struct GroupCoordinator {
-    pub(crate) groups: BTreeMap<GroupId, Group>,
+    pub(super) groups: BTreeMap<GroupId, Group>,
     sessions: HashMap<(GroupId, MemberId), MemberSession>,
     pub(super) holdings: Holdings,
-    pub(crate) image: Arc<MetadataImage>,
+    pub(super) image: Arc<MetadataImage>,
     names: HashMap<TopicId, TopicName>,
     /// No session ends before this time.
     next_check: Option<Instant>,
@@ -75,7 +69,7 @@ impl MemberSession {
 
 impl GroupCoordinator {
     /// Applies a record of the log, which was written at `written`.
-    pub(crate) fn replay(&mut self, group: GroupId, record: &GroupRecord, written: Timestamp) {
+    pub(crate) fn apply(&mut self, group: GroupId, record: &GroupRecord, written: Timestamp) {
         let state = self.groups.entry(group).or_default();
         state.apply(record);
         state.note_time(record, written);
@@ -277,7 +271,7 @@ impl GroupCoordinator {
     }
 
     /// Changes when a member has news since its last call. `None` if its session has not had the call with this number.
-    pub(crate) fn news(&self, group: GroupId, member: MemberId, call: u64) -> Option<watch::Receiver<()>> {
+    pub(super) fn news(&self, group: GroupId, member: MemberId, call: u64) -> Option<watch::Receiver<()>> {
         self.sessions.get(&(group, member)).filter(|session| session.call >= call).map(|session| session.seen.clone())
     }
 

@@ -179,7 +179,7 @@ impl Simulation {
         let before = std::mem::take(&mut self.coordinator);
         for (key, value) in &self.log {
             let (group, record) = decode(key, value.as_deref()).unwrap().unwrap();
-            self.coordinator.replay(group, &record, Timestamp::from_millis(1));
+            self.coordinator.apply(group, &record, Timestamp::from_millis(1));
         }
 
         let image = image(self.partitions);

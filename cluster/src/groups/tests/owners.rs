@@ -56,7 +56,7 @@ fn members_and_offsets_are_limited() {
         let mut coordinator = GroupCoordinator::default();
         let mut fits = |call| {
             coordinator
-                .answer(&mut step(), call)
+                .decide(&mut step(), call)
                 .map_err(|error| assert!(matches!(error, Error::Overloaded { .. })))
                 .is_ok()
         };
@@ -75,14 +75,14 @@ fn added_partitions_stop_at_the_limit() {
     let mut coordinator = GroupCoordinator::default();
     coordinator.begin(image(1), &mut step());
     for number in 0..32 {
-        coordinator.answer(&mut step(), commit("a", number)).unwrap();
+        coordinator.decide(&mut step(), commit("a", number)).unwrap();
     }
 
     coordinator.refresh(image(1_000), &mut step());
     assert_eq!(coordinator.groups.values().filter(|group| group.offsets.len() > 1).count(), 1);
 
     for number in 0..16 {
-        coordinator.answer(&mut step(), GroupCall::Delete { group: group(number) }).unwrap();
+        coordinator.decide(&mut step(), GroupCall::Delete { group: group(number) }).unwrap();
     }
     coordinator.expire(&mut step());
     assert!(coordinator.groups.values().all(|group| group.offsets.len() == 1_000));
@@ -102,12 +102,12 @@ fn the_first_member_decides_the_owner() {
         (join("", 1, 0), ""),
         (join("b", 1, 1), "b"),
     ] {
-        coordinator.answer(&mut log, call).unwrap();
+        coordinator.decide(&mut log, call).unwrap();
         assert_eq!(coordinator.list().pop().unwrap().owner, Principal::user(owner));
     }
 
     let mut next = GroupCoordinator::default();
-    log.records.iter().for_each(|(group, record)| next.replay(group.clone(), record, log.wall));
+    log.records.iter().for_each(|(group, record)| next.apply(group.clone(), record, log.wall));
     next.begin(image(1), &mut step());
     assert_eq!(next.holdings, coordinator.holdings);
     assert_eq!(next.holdings.owners().count(), 2);

@@ -158,7 +158,7 @@ fn unused_groups_expire() {
 
     let mut next = GroupCoordinator::default();
     for (record, written) in &log {
-        next.replay(group.clone(), record, *written);
+        next.apply(group.clone(), record, *written);
     }
     next.begin(image, &mut at(14));
     next.expire(&mut at(14));

@@ -1,6 +1,7 @@
 //! Several brokers with shared metadata and a transport in memory. Leadership moves between them while clients write.
 
 pub(super) mod cluster;
+mod coordinator;
 mod failures;
 mod forwarding;
 mod truncation;

@@ -1,0 +1,107 @@
+//! The host of state machines, with a counter as its machine.
+
+use tidegate_types::{BatchHeader, Record};
+
+use super::super::*;
+use super::cluster::{Cluster, FIRST, until};
+use super::world::{A, B};
+use crate::coordinator::wire::{Reader, WireError};
+use crate::coordinator::{Answer, InternalTopic, StateMachine, Step};
+use crate::forward::PartitionRef;
+
+/// A call adds a number, and returns the sum. A call without a number returns when the counter is dropped.
+#[derive(Default)]
+struct Counter {
+    sum: i64,
+    alive: watch::Sender<()>,
+}
+
+impl StateMachine for Counter {
+    const TOPIC: InternalTopic = InternalTopic { name: "t", partitions: 1, config: &[] };
+    // These tests call only the node that leads.
+    const KIND: Kind = Kind::Group;
+    const QUEUE: &'static str = "additions";
+
+    type Call = Option<i64>;
+    type Reply = i64;
+    type Record = i64;
+
+    fn encode(added: &i64) -> (Vec<u8>, Option<Vec<u8>>) {
+        (Vec::new(), Some(added.to_be_bytes().to_vec()))
+    }
+
+    fn replay(&mut self, _: &BatchHeader, record: &Record<'_>) -> Result<(), WireError> {
+        self.sum += Reader::new(record.value.unwrap()).i64()?;
+        Ok(())
+    }
+
+    fn answer(&mut self, call: Option<i64>, step: &mut Step<i64>) -> Result<Answer<i64>, Error> {
+        let Some(added) = call else {
+            return Ok(Answer::After { change: self.alive.subscribe(), at_most: 10 * LONG, reply: self.sum });
+        };
+        self.sum += added;
+        step.records.push(added);
+        Ok(Answer::Now(self.sum))
+    }
+
+    fn is_repeatable(call: &Option<i64>) -> bool {
+        call.is_none()
+    }
+}
+
+/// Two nodes with their coordinators. A leads, and has the sum 1.
+async fn start() -> (Cluster, [Arc<Coordinators<Counter>>; 2], PartitionRef) {
+    let cluster = Cluster::start(2, &[("min.insync.replicas", "2")]).await;
+    let counters = [A, B].map(|node| {
+        let broker = &cluster.brokers[node];
+        Coordinators::<Counter>::start(broker.partitions(), broker.fetch_context(), &Limits::default()).unwrap()
+    });
+
+    let at = PartitionRef::new(&cluster.topic, FIRST);
+    assert_eq!(counters[A].call(&at, Some(1)).await.unwrap(), 1);
+    (cluster, counters, at)
+}
+
+/// The machine forgets a change that the log has refused.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_append_replays_the_log() {
+    let (cluster, counters, at) = start().await;
+    let memory = cluster.brokers[A].in_flight();
+    let all = memory.admit(memory.limit() - memory.used()).unwrap();
+    assert_eq!(counters[A].call(&at, Some(10)).await.unwrap_err().code(), ErrorCode::Overloaded);
+
+    drop(all);
+    assert_eq!(counters[A].call(&at, Some(2)).await.unwrap(), 3);
+    cluster.stop().await;
+}
+
+/// The leader has synced the record, and its follower has not.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_answer_waits_for_the_high_watermark() {
+    let (cluster, counters, at) = start().await;
+    cluster.disks[B].set_plan(FaultPlan { sync_delay: Duration::MAX, ..FaultPlan::default() });
+    let mut call = Box::pin(counters[A].call(&at, Some(2)));
+    assert!((&mut call).now_or_never().is_none());
+
+    cluster.until(A, "A has synced", |now| now.synced_end.get() == 2).await;
+    let early = tokio::time::timeout(Duration::from_millis(100), &mut call).await;
+    cluster.disks[B].set_plan(FaultPlan::default());
+    assert!(early.is_err());
+    assert_eq!(call.await.unwrap(), 3);
+    cluster.stop().await;
+}
+
+/// The long poll ends with the machine. The next leader has its state.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_leadership_ends_the_task() {
+    let (cluster, counters, at) = start().await;
+    let mut poll = Box::pin(counters[A].call_once(&at, None));
+    assert!((&mut poll).now_or_never().is_none());
+    assert_eq!(counters[A].call(&at, Some(2)).await.unwrap(), 3);
+    assert!((&mut poll).now_or_never().is_none());
+
+    cluster.elect(B).await;
+    assert_eq!(until("the machine of A is dropped", poll).await.unwrap(), 1);
+    assert_eq!(counters[B].call(&at, Some(4)).await.unwrap(), 7);
+    cluster.stop().await;
+}

@@ -1,0 +1,90 @@
+//! What a state machine offers to the task that runs it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tidegate_types::{BatchHeader, Record, Timestamp};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::wire::WireError;
+use crate::error::Error;
+use crate::metadata::image::MetadataImage;
+use crate::peer::message::Kind;
+
+/// The state of one partition of an internal topic. It has no clock and does no I/O.
+///
+/// Each change of the state adds records to the [`Step`], and a replay of these records gives the same state.
+pub(crate) trait StateMachine: Default + Send + Sync + 'static {
+    /// The topic with the records.
+    const TOPIC: InternalTopic;
+    /// The kind of the messages that carry calls between nodes.
+    const KIND: Kind;
+    /// What [`Error::Overloaded`] names if too many calls wait.
+    const QUEUE: &'static str;
+
+    type Call: Clone + Serialize + DeserializeOwned + Send + Sync;
+    type Reply: Serialize + DeserializeOwned + Send;
+    type Record: Send + Sync;
+
+    /// The key and the value of a record. A value of `None` is a tombstone.
+    fn encode(record: &Self::Record) -> (Vec<u8>, Option<Vec<u8>>);
+
+    /// Applies a record of the log, also one of a control batch.
+    fn replay(&mut self, batch: &BatchHeader, record: &Record<'_>) -> Result<(), WireError>;
+
+    /// Ends the replay.
+    fn begin(&mut self, _image: Arc<MetadataImage>, _step: &mut Step<Self::Record>) {}
+
+    /// Takes new metadata.
+    fn refresh(&mut self, _image: Arc<MetadataImage>, _step: &mut Step<Self::Record>) {}
+
+    /// Whether new metadata can wait until the next call.
+    fn is_empty(&self) -> bool {
+        false
+    }
+
+    /// Decides a call. The answer or the error leaves when the records of the step are acknowledged.
+    fn answer(&mut self, call: Self::Call, step: &mut Step<Self::Record>) -> Result<Answer<Self::Reply>, Error>;
+
+    /// Whether a second copy of a call has the same result as the first.
+    fn is_repeatable(call: &Self::Call) -> bool;
+
+    /// Ends what has reached its time limit. It runs after each step that leaves no call waiting.
+    fn expire(&mut self, _step: &mut Step<Self::Record>) {}
+
+    /// When [`StateMachine::expire`] has to run at the latest.
+    fn next_check(&self) -> Option<Instant> {
+        None
+    }
+}
+
+/// A topic that the nodes create at its first use.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct InternalTopic {
+    pub(crate) name: &'static str,
+    pub(crate) partitions: u32,
+    pub(crate) config: &'static [(&'static str, &'static str)],
+}
+
+/// The time of some calls, and the records that they have made. They are written together.
+#[derive(Debug)]
+pub(crate) struct Step<R> {
+    pub(crate) now: Instant,
+    pub(crate) wall: Timestamp,
+    pub(crate) records: Vec<R>,
+}
+
+/// When a reply leaves, after its records are acknowledged.
+#[derive(Debug)]
+pub(crate) enum Answer<R> {
+    Now(R),
+    /// A long poll. It ends when `change` changes or is closed.
+    After {
+        change: watch::Receiver<()>,
+        at_most: Duration,
+        reply: R,
+    },
+}
