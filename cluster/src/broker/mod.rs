@@ -16,7 +16,7 @@ use std::thread;
 use futures_util::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
 use tidegate_storage::{PreviousShutdown, Store};
-use tidegate_types::{Clock, PartitionIndex, Timestamp, TopicName};
+use tidegate_types::{Clock, Timestamp, TopicName};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -34,7 +34,6 @@ use crate::metadata::command::{Command, CommandRejection, CommandResult};
 use crate::metadata::image::{NodeProcess, Topic, VersionedImage};
 use crate::metadata::quorum::MetadataQuorum;
 use crate::metadata::version::Versions;
-use crate::partition::Partition;
 use crate::peer::Transport;
 use crate::peer::body::PeerBody;
 use crate::peer::message::{Kind, PeerRequest, PeerResponse};
@@ -139,7 +138,7 @@ impl Broker {
             metadata: metadata.clone(),
         });
         let inner = Inner {
-            logs: Logs::new(Arc::clone(&leaders)),
+            logs: Logs::new(Arc::clone(&leaders), Arc::clone(&quorum)),
             appends: AppendQueues::new(Arc::clone(&leaders), &config.limits),
             leaders,
             groups: Coordinators::start(&partitions, &fetch_context, &config.limits)?,
@@ -357,26 +356,6 @@ impl Broker {
     /// What the callers of this node share.
     pub(crate) fn pools(&self) -> &Pools {
         &self.inner.pools
-    }
-
-    /// Finds an open partition that this node leads.
-    ///
-    /// # Errors
-    /// [`Error::PartitionNotFound`], [`Error::NotLeader`], [`Error::LeaderUnavailable`], or why the partition could not
-    /// be opened.
-    pub(crate) fn partition(&self, topic: &Topic, partition: PartitionIndex) -> Result<Arc<Partition>, Error> {
-        let Some(state) = topic.partition(partition) else {
-            return Err(Error::PartitionNotFound {
-                topic: topic.name.clone(),
-                partition,
-                partitions: topic.partition_count(),
-            });
-        };
-        match state.leader {
-            Some(leader) if leader == self.inner.config.node_id => self.inner.partitions.get(topic.id, partition),
-            Some(leader) => Err(Error::NotLeader { leader }),
-            None => Err(Error::LeaderUnavailable),
-        }
     }
 
     /// Proposes a change of the metadata. Returns the metadata version that contains it, or why the change was

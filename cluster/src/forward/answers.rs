@@ -68,17 +68,13 @@ impl OwnPartitions {
     /// # Errors
     /// [`Error::LeaderUnavailable`] unless this node leads the partition, or why it could not be opened.
     pub(super) fn get(&self, of: &PartitionRef) -> Result<Arc<Partition>, Error> {
-        // A replaced leader takes its next role late if it hands over, or if its disk stalls.
-        let leader = self
-            .metadata
-            .borrow()
-            .image
-            .topic(of.topic.as_str())
-            .and_then(|topic| topic.partition(of.partition)?.leader);
-        if leader != Some(self.registry.links().node().node_id) {
-            return Err(Error::LeaderUnavailable);
+        let topic = self.metadata.borrow().image.topic(of.topic.as_str()).filter(|topic| topic.id == of.id).cloned();
+        match topic.map(|topic| self.registry.leading(&topic, of.partition)) {
+            None | Some(Err(Error::NotLeader { .. } | Error::PartitionNotFound { .. })) => {
+                Err(Error::LeaderUnavailable)
+            }
+            Some(found) => found,
         }
-        self.registry.get(of.id, of.partition)
     }
 
     pub(super) fn describe(&self, of: &PartitionRef) -> Result<LogState, Error> {

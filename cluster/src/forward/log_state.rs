@@ -9,6 +9,28 @@ use super::messages::Generation;
 use crate::error::Error;
 use crate::partition::Partition;
 
+/// What a reader has seen of a log.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Seen {
+    Nothing,
+    /// It asks for this offset, so the log has reached it.
+    Offset(u64),
+    /// Its cursor is from the leader of this epoch.
+    Epoch(LeaderEpoch),
+}
+
+impl Seen {
+    /// Whether the reader has seen more than the leader of `epoch` has. That leader may have been replaced, so its log
+    /// does not show that the reader is wrong.
+    pub(super) fn is_ahead_of(self, epoch: LeaderEpoch, log_end: Offset) -> bool {
+        match self {
+            Self::Nothing => false,
+            Self::Offset(offset) => offset > log_end.get(),
+            Self::Epoch(seen) => seen > epoch,
+        }
+    }
+}
+
 /// One log at one moment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LogState {
@@ -70,7 +92,8 @@ impl LogState {
         (!self.is_end_unknown).then_some(self.high_watermark)
     }
 
-    /// As [`Partition::resume_at`].
+    /// Where a reader continues that had reached `next` during leader epoch `epoch`. If the log has lost its end since
+    /// then, other records have taken those offsets, and the result is the first of them.
     pub(crate) fn resume_at(&self, next: Offset, epoch: Option<LeaderEpoch>) -> Offset {
         let later = epoch.and_then(|epoch| self.epochs.iter().find(|(known, _)| *known > epoch));
         next.min(later.map_or(self.log_end, |(_, first)| *first))
@@ -107,11 +130,6 @@ impl LogStates {
     /// Why the log was not described.
     pub(crate) fn get(&self, partition: &TopicPartition) -> Result<&LogState, Error> {
         self.0.get(partition).ok_or(Error::LeaderUnavailable)?.as_ref().map_err(Error::clone)
-    }
-
-    /// Forgets the logs that were described in an earlier epoch than `seen` returns: their leaders have been replaced.
-    pub(crate) fn forget_stale(&mut self, seen: impl Fn(&TopicPartition) -> Option<LeaderEpoch>) {
-        self.0.retain(|partition, state| !state.as_ref().is_ok_and(|state| Some(state.epoch) < seen(partition)));
     }
 
     /// As [`LogStates::get`].
@@ -162,6 +180,21 @@ mod tests {
             size_bytes: 0,
             repairs: 0,
             epochs,
+        }
+    }
+
+    /// The log ends at offset 10, in epoch 3.
+    #[test]
+    fn a_reader_is_ahead_by_its_offset_or_its_epoch() {
+        let epoch = LeaderEpoch::new;
+        for (seen, is_ahead) in [
+            (Seen::Nothing, false),
+            (Seen::Offset(10), false),
+            (Seen::Offset(11), true),
+            (Seen::Epoch(epoch(3)), false),
+            (Seen::Epoch(epoch(4)), true),
+        ] {
+            assert_eq!(seen.is_ahead_of(epoch(3), Offset::new(10).unwrap()), is_ahead, "{seen:?}");
         }
     }
 

@@ -13,16 +13,20 @@ use tokio::time::{Instant, timeout};
 
 use super::answers::search;
 use super::leaders::{LeaderAndEpoch, Leaders, Retry, state_in};
-use super::log_state::{LogState, LogStates};
+use super::log_state::{LogState, LogStates, Seen};
 use super::messages::{PartitionCall, PartitionRef, Search};
 use super::remote_error::RemoteError;
 use super::routed_log::{RoutedLog, RoutedLogs};
 use crate::error::Error;
+use crate::metadata::command::Command;
 use crate::metadata::image::MetadataImage;
+use crate::metadata::quorum::MetadataQuorum;
 use crate::partition::{Found, Partition, PartitionOffsets};
 use crate::peer::message::Kind;
 use crate::stored::Batches;
 
+/// How long a read waits for the controller to confirm a leader.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a leader may take to describe its logs.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long an overview waits for a node that the metadata names as the leader. Most hand-overs take milliseconds.
@@ -49,12 +53,13 @@ pub(crate) enum Log {
 #[derive(Debug)]
 pub(crate) struct Logs {
     leaders: Arc<Leaders>,
+    quorum: Arc<dyn MetadataQuorum>,
     routed: Arc<RoutedLogs>,
 }
 
 impl Logs {
-    pub(crate) fn new(leaders: Arc<Leaders>) -> Self {
-        Self { leaders, routed: Arc::default() }
+    pub(crate) fn new(leaders: Arc<Leaders>, quorum: Arc<dyn MetadataQuorum>) -> Self {
+        Self { leaders, quorum, routed: Arc::default() }
     }
 
     /// Describes logs, with one call to each leader. Every record that was acknowledged before is below
@@ -77,6 +82,43 @@ impl Logs {
                 return states;
             }
         }
+    }
+
+    /// Describes logs for a reader. A log is unavailable if the reader has seen more of it.
+    pub(crate) async fn describe_for(
+        &self,
+        wanted: Vec<TopicPartition>,
+        seen: impl Fn(&TopicPartition) -> Seen,
+    ) -> LogStates {
+        let mut states = self.describe(wanted, LeaderWait::Brief).await;
+        if !self.leaders.is_alone() {
+            states.0.retain(|at, state| !state.as_ref().is_ok_and(|log| seen(at).is_ahead_of(log.epoch, log.log_end)));
+        }
+        states
+    }
+
+    /// The log that serves a reader. If the reader has seen more than `log` has, the node makes sure that its metadata
+    /// is current, and opens the log again.
+    ///
+    /// # Errors
+    /// [`Error::LeaderUnavailable`] if the controller does not answer; else as [`Logs::open`].
+    pub(crate) async fn for_reader(&self, log: Log, seen: Seen) -> Result<Log, Error> {
+        if !log.is_behind(seen) || self.leaders.is_alone() {
+            return Ok(log);
+        }
+
+        let has_barriers = self.leaders.metadata.borrow().image.has_evidence();
+        let barrier = async {
+            if has_barriers {
+                return self.quorum.barrier().await.is_ok();
+            }
+            // An older controller knows only commands. This one changes nothing.
+            self.quorum.propose(Command::AlterInSync { changes: Vec::new() }).await.is_ok()
+        };
+        if timeout(CONFIRM_TIMEOUT, barrier).await != Ok(true) {
+            return Err(Error::LeaderUnavailable);
+        }
+        Box::pin(self.open(std::slice::from_ref(log.id()))).await.pop().unwrap_or(Err(Error::LeaderUnavailable))
     }
 
     async fn describe_once(&self, wanted: Vec<TopicPartition>, states: &mut LogStates) {
@@ -210,6 +252,12 @@ impl Log {
         self.offsets().role.epoch().unwrap_or(LeaderEpoch::ZERO)
     }
 
+    /// As [`Seen::is_ahead_of`].
+    pub(crate) fn is_behind(&self, seen: Seen) -> bool {
+        let offsets = self.offsets();
+        seen.is_ahead_of(offsets.role.epoch().unwrap_or(LeaderEpoch::ZERO), offsets.log_end)
+    }
+
     /// Whether the log outlasts its leaders, and has none in `image`.
     pub(crate) fn is_offline_in(&self, image: &MetadataImage) -> bool {
         matches!(self, Self::Routed(log) if log.is_offline_in(image))
@@ -241,10 +289,10 @@ impl Log {
         }
     }
 
-    /// As [`Partition::resume_at`].
+    /// As [`LogState::resume_at`].
     pub(crate) fn resume_at(&self, next: Offset, epoch: Option<LeaderEpoch>) -> Offset {
         match self {
-            Self::Local(partition) => partition.resume_at(next, epoch),
+            Self::Local(partition) => LogState::of(partition).resume_at(next, epoch),
             Self::Routed(log) => log.state().resume_at(next, epoch),
         }
     }

@@ -134,7 +134,7 @@ impl Gateway {
 
     /// A partition, if this node leads it; `None` if its calls are forwarded.
     fn led_here(&self, topic: &Topic, partition: PartitionIndex) -> Result<Option<Arc<Partition>>, Error> {
-        match self.broker.partition(topic, partition) {
+        match self.broker.partitions().leading(topic, partition) {
             local if self.broker.leaders().is_alone() => local.map(Some),
             Err(Error::NotLeader { .. } | Error::LeaderUnavailable) => Ok(None),
             _ if self.broker.appends().has(PartitionRef::new(topic, partition)) => Ok(None),

@@ -165,15 +165,6 @@ impl Partition {
         self.offsets().role.epoch().unwrap_or(LeaderEpoch::ZERO)
     }
 
-    /// Where a reader continues that had reached `next` during leader epoch `epoch`. If the log has lost its end since
-    /// then, other records have taken those offsets, and the result is the first of them.
-    pub(crate) fn resume_at(&self, next: Offset, epoch: Option<LeaderEpoch>) -> Offset {
-        let offsets = self.offsets();
-        let ended = epoch.filter(|epoch| Some(*epoch) < offsets.role.epoch());
-        let end = ended.map(|epoch| self.reader.first_offset_after(epoch).unwrap_or(offsets.role_start));
-        next.min(end.unwrap_or(offsets.log_end))
-    }
-
     pub(crate) fn reader(&self) -> &LogReader {
         &self.reader
     }

@@ -176,7 +176,28 @@ impl PartitionRegistry {
         &self.trims
     }
 
-    /// Finds an open partition that this node leads.
+    /// Finds an open partition that this node leads: the metadata says so, and so does its role. A replaced leader
+    /// takes its next role late if it hands over, or if its disk stalls.
+    ///
+    /// # Errors
+    /// [`Error::PartitionNotFound`], [`Error::NotLeader`], [`Error::LeaderUnavailable`], or why the partition could not
+    /// be opened.
+    pub(crate) fn leading(&self, topic: &Topic, partition: PartitionIndex) -> Result<Arc<Partition>, Error> {
+        let Some(state) = topic.partition(partition) else {
+            return Err(Error::PartitionNotFound {
+                topic: topic.name.clone(),
+                partition,
+                partitions: topic.partition_count(),
+            });
+        };
+        match state.leader {
+            Some(leader) if leader == self.config.node_id => self.get(topic.id, partition),
+            Some(leader) => Err(Error::NotLeader { leader }),
+            None => Err(Error::LeaderUnavailable),
+        }
+    }
+
+    /// Finds an open partition in the role of a leader. Requests use [`PartitionRegistry::leading`].
     ///
     /// # Errors
     /// The reason why the partition could not be opened, or [`Error::LeaderUnavailable`] if it is not open yet, or does

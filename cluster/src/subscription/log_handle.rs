@@ -14,7 +14,7 @@ use super::position::{OffsetReset, StartPosition, resolve};
 use crate::cursor::LogPosition;
 use crate::error::Error;
 use crate::error::InvalidCursor;
-use crate::forward::Log;
+use crate::forward::{Log, Seen};
 use crate::metadata::history::TopicHistory;
 use crate::metadata::image::Topic;
 use crate::metadata::version;
@@ -140,7 +140,7 @@ impl LogHandle {
     /// [`Error::LeaderUnavailable`] if the reader has had a later leader than this node knows. [`Error::Cursor`] if
     /// there is no other node that could know it.
     pub fn resume_at(&self, position: LogPosition) -> Result<Offset, Error> {
-        if position.epoch > self.partition.epoch() {
+        if self.partition.is_behind(Seen::Epoch(position.epoch)) {
             self.readable()?;
             return Err(if matches!(self.partition, Log::Routed(_)) {
                 Error::LeaderUnavailable

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tidegate_types::{LeaderEpoch, Offset, Timestamp};
 
 use crate::error::{Error, RangeReason};
-use crate::forward::{Log, Search};
+use crate::forward::{Log, Search, Seen};
 
 /// Where reading starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,6 +85,13 @@ pub(crate) async fn answer(partition: &Log, query: Option<OffsetQuery>) -> Resul
         return Err(Error::LeaderUnavailable);
     }
     Ok(OffsetAnswer { earliest, latest, last_stable: latest, leader_epoch: partition.epoch(), answer })
+}
+
+impl StartPosition {
+    /// What a reader that asks for this position has seen.
+    pub(crate) fn seen(self) -> Seen {
+        if let Self::Offset(offset) = self { Seen::Offset(offset) } else { Seen::Nothing }
+    }
 }
 
 /// The offset that `position` means now in a log that can be read up to `end`.

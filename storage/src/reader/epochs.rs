@@ -15,11 +15,6 @@ impl LogReader {
         self.shared.epochs.load().entries().to_vec()
     }
 
-    /// The first offset of the epochs after `epoch`; `None` if no later leader has written yet.
-    pub fn first_offset_after(&self, epoch: LeaderEpoch) -> Option<Offset> {
-        self.shared.epochs.load().entries().iter().find(|(known, _)| *known > epoch).map(|(_, first)| *first)
-    }
-
     /// The time of the last append to the segment that has `offset`, if it is known.
     pub fn last_arrival(&self, offset: Offset) -> Option<Timestamp> {
         let segments = self.shared.segments.load();

@@ -88,7 +88,7 @@ async fn changing_to_fsync_syncs_written_records() {
     );
     let config = BTreeMap::from([("durability".to_owned(), Some("fsync".to_owned()))]);
     node.gateway.alter_topic("t", TopicChange { partitions: None, config }).await.unwrap();
-    let partition = node.broker.partition(&node.broker.topic("t").unwrap(), PartitionIndex::new(0)).unwrap();
+    let partition = node.broker.partitions().leading(&node.broker.topic("t").unwrap(), PartitionIndex::new(0)).unwrap();
     partition.watch().wait_for(|offsets| offsets.synced_end == Offset::new(1).unwrap()).await.unwrap();
     let node = node.crash(Crash::LoseAll).await;
     assert_eq!(node.read_all(&topic).await, ["v"]);
@@ -101,12 +101,13 @@ async fn records_are_synced_after_flush_ms() {
     let node = Node::start(Faulty::new()).await;
     let timed = node.topic("timed", &[("durability", "replicated"), ("flush.ms", "40")]).await;
     let never = node.topic("never", &[("durability", "replicated")]).await;
-    let synced =
-        |topic: &Topic| node.broker.partition(topic, PartitionIndex::new(0)).unwrap().offsets().synced_end.get();
+    let synced = |topic: &Topic| {
+        node.broker.partitions().leading(topic, PartitionIndex::new(0)).unwrap().offsets().synced_end.get()
+    };
     node.produce(&never, &["a"]).await.unwrap();
     for round in 1..=3 {
         node.produce(&timed, &["a"]).await.unwrap();
-        let partition = node.broker.partition(&timed, PartitionIndex::new(0)).unwrap();
+        let partition = node.broker.partitions().leading(&timed, PartitionIndex::new(0)).unwrap();
         let mut offsets = partition.watch();
         tokio::time::timeout(LONG, offsets.wait_for(|offsets| offsets.synced_end.get() == round))
             .await
@@ -118,7 +119,7 @@ async fn records_are_synced_after_flush_ms() {
     node.disk.set_plan(FaultPlan { capacity: Some(node.disk.used() + 10), ..FaultPlan::default() });
     assert!(node.produce(&timed, &[&"b".repeat(5_000)]).await.is_err());
     node.disk.set_plan(FaultPlan::default());
-    let partition = node.broker.partition(&timed, PartitionIndex::new(0)).unwrap();
+    let partition = node.broker.partitions().leading(&timed, PartitionIndex::new(0)).unwrap();
     tokio::time::timeout(LONG, partition.watch().wait_for(|offsets| offsets.synced_end.get() == 4))
         .await
         .unwrap()

@@ -151,7 +151,7 @@ async fn records_that_a_failed_sync_loses_end_the_epoch() {
 
         let failure = Failure { on: Some(Operation::Sync), skip: 0, times: 1, kind: std::io::ErrorKind::Other };
         node.disk.set_plan(FaultPlan { seed, failures: vec![failure], ..FaultPlan::default() });
-        node.broker.partition(&topic, partition).unwrap().with_log(|log| drop(log.sync())).await.unwrap();
+        node.broker.partitions().leading(&topic, partition).unwrap().with_log(|log| drop(log.sync())).await.unwrap();
         let written = async {
             while node.produce(&topic, &["next"]).await.is_err() {
                 tokio::time::sleep(Duration::from_millis(1)).await;

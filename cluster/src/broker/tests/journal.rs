@@ -36,7 +36,7 @@ impl Node {
 
     fn ends(&self, topic: &Topic) -> Vec<u64> {
         (0..PARTITIONS)
-            .map(|n| self.broker.partition(topic, PartitionIndex::new(n)).unwrap().offsets().log_end.get())
+            .map(|n| self.broker.partitions().leading(topic, PartitionIndex::new(n)).unwrap().offsets().log_end.get())
             .collect()
     }
 
@@ -115,7 +115,7 @@ async fn large_appends_are_written_during_a_sync() {
         let node = Node::start(Faulty::new()).await;
         let topic = node.topic("t", &[]).await;
         let value = "x".repeat(200_000);
-        let partition = node.broker.partition(&topic, PartitionIndex::new(0)).unwrap();
+        let partition = node.broker.partitions().leading(&topic, PartitionIndex::new(0)).unwrap();
         // The first sync of a log also writes its manifest, so no append runs beside it.
         acknowledged(vec![node.send(&topic, &[&value], Acks::All).unwrap()]).await;
 

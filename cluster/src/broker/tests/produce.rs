@@ -211,7 +211,7 @@ async fn divided_requests_are_completed_after_a_crash() {
         assert!(matches!(refused, ProduceError::TooLarge { index: Some(1), .. }), "{refused:?}");
         // The first write also creates files, and reserves space behind the records.
         node.produce(&topic, &["first"]).await.unwrap();
-        node.broker.partition(&topic, PartitionIndex::new(0)).unwrap().with_log(|_| ()).await.unwrap();
+        node.broker.partitions().leading(&topic, PartitionIndex::new(0)).unwrap().with_log(|_| ()).await.unwrap();
         node.disk.set_plan(FaultPlan { cut_at: Some(node.disk.steps() + seed % 2), seed, ..FaultPlan::default() });
         let _ = submit(&node.gateway, &topic, options(key()), &records).unwrap().wait(LONG).await;
         let node = node.crash(Crash::Random(seed)).await;

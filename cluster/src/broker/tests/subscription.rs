@@ -175,12 +175,12 @@ async fn log_end_includes_unacknowledged_records() {
     let topic = topic_of(&node, 1).await;
     put(&node, &topic, 0, "synced").await;
     // The disk thread may still reserve space after the acknowledgement.
-    node.broker.partition(&topic, PartitionIndex::new(0)).unwrap().with_log(|_| ()).await.unwrap();
+    node.broker.partitions().leading(&topic, PartitionIndex::new(0)).unwrap().with_log(|_| ()).await.unwrap();
     let failure = Failure { on: Some(Operation::Sync), skip: 0, times: 1, kind: std::io::ErrorKind::Other };
     node.disk.set_plan(FaultPlan { failures: vec![failure], ..FaultPlan::default() });
     assert_eq!(node.produce(&topic, &["written"]).await.unwrap_err().code(), ErrorCode::WriteTimeout, "the sync fails");
     // The error is sent before the new end of the log is published.
-    node.broker.partition(&topic, PartitionIndex::new(0)).unwrap().with_log(|_| ()).await.unwrap();
+    node.broker.partitions().leading(&topic, PartitionIndex::new(0)).unwrap().with_log(|_| ()).await.unwrap();
     for (bound, expected) in [
         (ReadBound::HighWatermark, &["synced"][..]),
         (ReadBound::LastStable, &["synced"]),

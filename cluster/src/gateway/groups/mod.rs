@@ -19,7 +19,7 @@ use self::coordinator::unexpected;
 use self::member::{GroupMember, MemberPosition};
 use super::Gateway;
 use crate::error::{Error, RangeReason};
-use crate::forward::{LeaderWait, LogStates, PartitionRef};
+use crate::forward::{LeaderWait, LogStates, PartitionRef, Seen};
 use crate::groups::{
     CursorPosition, GroupCall, GroupCursor, GroupReply, GroupSubscription, MemberState, Position, Progress,
 };
@@ -199,11 +199,9 @@ impl Gateway {
 
     /// Describes logs. One counts as unavailable if the member has read it from a later leader than this node knows.
     async fn current_logs(&self, wanted: Vec<TopicPartition>, known: &Positions) -> LogStates {
-        let mut logs = self.broker.logs().describe(wanted, LeaderWait::Brief).await;
-        if !self.broker.leaders().is_alone() {
-            logs.forget_stale(|at| known.get(&(self.topic(at.topic.as_str()).ok()?.id, at.partition))?.leader_epoch);
-        }
-        logs
+        let epoch =
+            |at: &TopicPartition| known.get(&(self.topic(at.topic.as_str()).ok()?.id, at.partition))?.leader_epoch;
+        self.broker.logs().describe_for(wanted, |at| epoch(at).map_or(Seen::Nothing, Seen::Epoch)).await
     }
 
     /// The positions of a cursor after the seeks of a poll.

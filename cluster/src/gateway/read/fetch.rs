@@ -1,16 +1,13 @@
 //! Reading records and offsets.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use tidegate_types::{PartitionIndex, TopicPartition};
-use tokio::time::timeout;
 
 use crate::error::Error;
 use crate::forward::Log;
 use crate::gateway::Gateway;
 use crate::gateway::topics::restore::check_restored;
-use crate::metadata::command::Command;
 use crate::metadata::image::Topic;
 use crate::security::{Operation, Resource};
 use crate::stored::FileRanges;
@@ -18,9 +15,6 @@ use crate::subscription::{
     FetchError, FetchLimits, Fetched, OffsetAnswer, OffsetQuery, OffsetReset, ReadBound, StartPosition, Subscription,
     answer,
 };
-
-/// How long a read waits for the controller to confirm a leader.
-const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// One read of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,7 +65,7 @@ impl Gateway {
         for ((id, position), log) in from.into_iter().zip(logs) {
             let log = async {
                 check_restored(&*self.broker.topic(id.topic.as_str())?)?;
-                self.confirmed(log?, position).await
+                self.broker.logs().for_reader(log?, position.seen()).await
             };
             let log = log.await;
             opened.push((log.map_err(|error| FetchError { partition: Some(id), error })?, position));
@@ -79,34 +73,8 @@ impl Gateway {
         Ok(opened)
     }
 
-    /// The log in which `position` is looked for. An offset after its end may come from a later leader that this node
-    /// does not know. So the node first makes sure that its metadata is current, and opens the log again if the leader
-    /// has changed.
-    async fn confirmed(&self, log: Log, position: StartPosition) -> Result<Log, Error> {
-        if !matches!(position, StartPosition::Offset(offset) if offset > log.offsets().log_end.get())
-            || self.broker.leaders().is_alone()
-        {
-            return Ok(log);
-        }
-        let quorum = self.broker.quorum();
-        let barrier = async {
-            if self.metadata().image.has_evidence() {
-                return quorum.barrier().await.is_ok();
-            }
-            // An older controller knows only commands. This one changes nothing.
-            quorum.propose(Command::AlterInSync { changes: Vec::new() }).await.is_ok()
-        };
-        if timeout(CONFIRM_TIMEOUT, barrier).await != Ok(true) {
-            return Err(Error::LeaderUnavailable);
-        }
-        Box::pin(self.broker.logs().open(std::slice::from_ref(log.id())))
-            .await
-            .pop()
-            .unwrap_or(Err(Error::LeaderUnavailable))
-    }
-
     async fn open(&self, topic: &Topic, partition: PartitionIndex) -> Result<Log, Error> {
-        match self.broker.partition(topic, partition) {
+        match self.broker.partitions().leading(topic, partition) {
             Err(Error::NotLeader { .. } | Error::LeaderUnavailable) if !self.broker.leaders().is_alone() => {
                 let wanted = [TopicPartition { topic: topic.name.clone(), partition }];
                 Box::pin(self.broker.logs().open(&wanted)).await.pop().unwrap_or(Err(Error::LeaderUnavailable))
@@ -125,7 +93,7 @@ impl Gateway {
 
     /// Whether [`Gateway::fetch_files`] can read a partition now: this node leads it, or no other node can.
     pub fn has_files(&self, topic: &Topic, partition: PartitionIndex) -> bool {
-        self.broker.leaders().is_alone() || self.broker.partition(topic, partition).is_ok()
+        self.broker.leaders().is_alone() || self.broker.partitions().leading(topic, partition).is_ok()
     }
 
     /// Reads on in one partition, up to the high watermark. It does not check the caller's rights.
@@ -136,7 +104,8 @@ impl Gateway {
         position: StartPosition,
         reset: OffsetReset,
     ) -> Result<Subscription, Error> {
-        let from = vec![(self.confirmed(self.open(topic, partition).await?, position).await?, position)];
+        let log = self.open(topic, partition).await?;
+        let from = vec![(self.broker.logs().for_reader(log, position.seen()).await?, position)];
         Ok(Subscription::new(Arc::clone(self.broker.fetch_context()), from, reset, ReadBound::HighWatermark).await?)
     }
 

@@ -34,7 +34,7 @@ impl Gateway {
     pub async fn open_log(&self, topic: &Topic, partition: PartitionIndex) -> Result<LogHandle, Error> {
         self.authorize_reading([topic.name.as_str()])?;
         check_restored(topic)?;
-        if let Err(Error::LeaderUnavailable) = self.broker.partition(topic, partition) {
+        if let Err(Error::LeaderUnavailable) = self.broker.partitions().leading(topic, partition) {
             self.broker.partitions().wait_for_version(self.metadata().version).await;
         }
         let log = Box::pin(self.broker.logs().follow(&TopicPartition { topic: topic.name.clone(), partition })).await?;

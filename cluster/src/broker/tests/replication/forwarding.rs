@@ -3,7 +3,8 @@
 use super::super::*;
 use super::cluster::{Cluster, FIRST, offset_of, until};
 use super::world::{A, B, C, id};
-use crate::ProduceOptions;
+use crate::forward::Seen;
+use crate::{LogPosition, ProduceOptions};
 
 /// A node with old metadata calls the old leader, which writes nothing. The append reaches the new leader when the node
 /// knows of it.
@@ -192,5 +193,38 @@ async fn a_stop_waits_for_the_hand_over() {
 
     cluster.disks[C].set_plan(FaultPlan::default());
     assert!(!is_leading);
+    cluster.stop().await;
+}
+
+/// A leader that does not know of its successor does not place the successor's readers in its own log.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replaced_leader_refuses_a_later_epoch() {
+    let cluster = Cluster::start(3, &[]).await;
+    cluster.shared.isolate(&[A]);
+    let before = cluster.state().leader_epoch;
+    let after = cluster.elect(B).await;
+
+    let log = cluster.gateway(A).open_log(&cluster.topic, FIRST).await.unwrap();
+    for (epoch, is_served) in [(before, true), (after, false)] {
+        let resumed = log.resume_at(LogPosition { epoch, ..log.position(Offset::ZERO) });
+        let described = cluster.brokers[A].logs().describe_for(vec![log.id().clone()], |_| Seen::Epoch(epoch)).await;
+        assert_eq!([resumed.is_ok(), described.get(log.id()).is_ok()], [is_served; 2]);
+    }
+    cluster.shared.isolate(&[]);
+    cluster.stop().await;
+}
+
+/// The old leader keeps its role while it hands over, but gets no more requests.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_hands_over_is_not_leading() {
+    let cluster = Cluster::start(3, &[]).await;
+    cluster.disks[C].set_plan(FaultPlan { sync_delay: Duration::MAX, ..FaultPlan::default() });
+    cluster.write_to_leader(A, "m1", Acks::All).await.detach();
+
+    cluster.shared.move_leadership(FIRST, B);
+    let broker = &cluster.brokers[A];
+    let found = broker.partitions().leading(&broker.topic("t").unwrap(), FIRST);
+    cluster.disks[C].set_plan(FaultPlan::default());
+    assert!(matches!(found, Err(Error::NotLeader { .. })));
     cluster.stop().await;
 }
