@@ -33,13 +33,12 @@ pub(super) fn module_files(path: &str, name: &str) -> [String; 2] {
     [format!("{folder}/{name}.rs"), format!("{folder}/{name}/mod.rs")]
 }
 
-/// All files that a compiler reads, without `with_tests` only those of the product.
-pub(super) fn reached(sources: &BTreeMap<String, String>, with_tests: bool) -> BTreeSet<&str> {
+/// All files that a compiler reads.
+fn reached(sources: &BTreeMap<String, String>) -> BTreeSet<&str> {
     let mut reached: BTreeSet<&str> = sources.keys().map(String::as_str).filter(|path| is_crate_root(path)).collect();
     let mut open: Vec<&str> = reached.iter().copied().collect();
     while let Some(path) = open.pop() {
         let code = Code::of(&sources[path]);
-        let code = if with_tests { code } else { code.without_tests() };
         let files = code.modules().into_iter().flat_map(|module| module_files(path, module));
         let files = files.filter_map(|file| sources.get_key_value(&file));
         open.extend(files.map(|(file, _)| file.as_str()).filter(|file| reached.insert(file)));
@@ -48,7 +47,7 @@ pub(super) fn reached(sources: &BTreeMap<String, String>, with_tests: bool) -> B
 }
 
 pub(super) fn unreachable_complaints(sources: &BTreeMap<String, String>) -> Vec<String> {
-    let reached = reached(sources, true);
+    let reached = reached(sources);
     sources
         .keys()
         .filter(|path| !reached.contains(path.as_str()))

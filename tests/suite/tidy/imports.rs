@@ -181,3 +181,23 @@ pub(super) fn circles(
         .flat_map(|root| Modules::new(root, sources, &files_of).circles())
         .collect()
 }
+
+/// Each file of the crate at `root` with each file that it names. A path names all files on its way: those that
+/// re-export a name, and the one that declares it.
+pub(super) fn mentions(
+    root: &str,
+    sources: &BTreeMap<String, String>,
+    files_of: impl Fn(&str, &str) -> [String; 2],
+) -> BTreeSet<(String, String)> {
+    let modules = Modules::new(root, sources, files_of);
+    let mut mentions = BTreeSet::new();
+    for (at, module) in modules.0.iter().enumerate() {
+        for path in module.imports.iter().map(|import| &import.path).chain(&module.paths) {
+            let targets = (1..=path.len()).filter_map(|length| modules.resolve(at, &path[..length], REEXPORTS_MAX));
+            for Target::Module(named) | Target::Item(named) in targets {
+                mentions.insert((module.file.clone(), modules.0[named].file.clone()));
+            }
+        }
+    }
+    mentions
+}

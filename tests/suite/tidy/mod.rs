@@ -6,6 +6,7 @@
 
 mod crates;
 mod imports;
+mod layers;
 mod runner;
 mod size;
 mod source;
@@ -14,8 +15,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crates::{crate_of, is_crate_root, module_files, reached, unreachable_complaints};
-use size::{FILE_LINES, FUNCTION_LINES, LINE_COLUMNS, count_complaints, large, ratchet_complaints, width_complaints};
+use crates::{is_crate_root, module_files, unreachable_complaints};
+use size::{FILE_LINES, FUNCTION_LINES, LINE_COLUMNS, folder_complaints, large, ratchet_complaints, width_complaints};
 use source::Code;
 
 /// The folder of each crate, and which others it may use. A crate is called after the last part of its folder.
@@ -44,7 +45,6 @@ const RESTRICTED_NAMES: [(&str, &[&str], &str); 8] = [
     (
         "fs",
         &[
-            "storage/src/io/mod.rs",
             "storage/src/io/",
             "server/build.rs",
             "server/src/commands/dev.rs",
@@ -55,59 +55,13 @@ const RESTRICTED_NAMES: [(&str, &[&str], &str); 8] = [
         ],
         "files are accessed only through `storage::io`",
     ),
-    (
-        "OpenOptions",
-        &["storage/src/io/mod.rs", "storage/src/io/", "client/cli/", "tests/"],
-        "files are accessed only through `storage::io`",
-    ),
+    ("OpenOptions", &["storage/src/io/", "client/cli/", "tests/"], "files are accessed only through `storage::io`"),
     ("SystemTime::now", &["types/src/time.rs"], "time is passed as an argument"),
     ("StatusCode", &["api/", "client/", "tests/"], "only the API and the client know HTTP"),
     ("debug_assert!", &[], "no build profile compiles it"),
     ("debug_assert_eq!", &[], "no build profile compiles it"),
     ("debug_assert_ne!", &[], "no build profile compiles it"),
     ("todo!", &[], "unfinished code is not committed"),
-];
-
-/// The number of files in import circles, and of lines that are too wide, in each crate. Both may only shrink.
-const CIRCLES: [(&str, usize); 0] = [];
-const WIDE_LINES: [(&str, usize); 0] = [];
-
-/// Types for recognizing repeated requests.
-const IDEMPOTENCE_TYPES: [&str; 15] = [
-    "ProducerStamp",
-    "ProducerId",
-    "ProducerIds",
-    "ProducerIdentity",
-    "ProducerIdCache",
-    "RequestIdentity",
-    "ProducerState",
-    "ProducerEntry",
-    "IdempotencyEntry",
-    "IdempotencyConfig",
-    "Deduplicator",
-    "Decision",
-    "ReorderBuffer",
-    "PendingDuplicates",
-    "Sequence",
-];
-
-/// Files that may name them (prefixes of their paths), besides the roots of crates, which export them.
-const IDEMPOTENCE_FILES: [&str; 15] = [
-    "cluster/src/forward/appends.rs",
-    "api/src/produce/idempotency_headers.rs",
-    "client/src/identity.rs",
-    "client/src/producer/",
-    "cluster/src/append.rs",
-    "cluster/src/broker/mod.rs",
-    "cluster/src/gateway/",
-    "cluster/src/idempotence/",
-    "cluster/src/metadata/producers.rs",
-    "cluster/src/partition/",
-    "storage/src/inspect/dump.rs",
-    "storage/src/log",
-    "storage/src/producer_state",
-    "types/src/batch/",
-    "types/src/producer_id.rs",
 ];
 
 fn root() -> PathBuf {
@@ -166,21 +120,6 @@ fn name_complaints(path: &str, text: &str) -> Vec<String> {
         |word: &str| if word.ends_with('!') { whole.mentions(word) } else { !is_test(path) && product.mentions(word) };
     let bad = RESTRICTED_NAMES.iter().filter(|(word, allowed, _)| !in_place(allowed) && found(word));
     bad.map(|(word, _, why)| format!("{path} uses `{word}`: {why}")).collect()
-}
-
-/// Product files that name a type for recognizing repeated requests although they may not, and permissions that no file
-/// needs.
-fn idempotence_complaints(sources: &BTreeMap<String, String>, allowed: &[&str]) -> Vec<String> {
-    let knows = |text: &str| {
-        let product = Code::of(text).without_tests();
-        IDEMPOTENCE_TYPES.iter().any(|name| product.mentions(name))
-    };
-    let product = reached(sources, false).into_iter().filter(|path| !is_test(path) && !is_crate_root(path));
-    let files: Vec<&str> = product.filter(|path| knows(&sources[*path])).collect();
-    let outside = files.iter().filter(|path| !allowed.iter().any(|prefix| path.starts_with(prefix)));
-    let unused = allowed.iter().filter(|prefix| !files.iter().any(|path| path.starts_with(**prefix)));
-    let outside = outside.map(|path| format!("{path} must not know how repeated requests are recognized"));
-    outside.chain(unused.map(|prefix| format!("{prefix} may name types of idempotence and does not"))).collect()
 }
 
 /// Each file begins with its subject, except files of unit tests.
@@ -271,24 +210,7 @@ fn imports_have_no_circles() {
     // Test files may share helpers in their parent.
     let product = sources().into_iter().filter(|(path, _)| !is_test(path)).collect();
     let circles = imports::circles(&product, is_crate_root, module_files);
-    circles.iter().for_each(|circle| println!("{circle}"));
-    let files = circles.iter().flat_map(|circle| &circle.files);
-    assert_none(&count_complaints(files.map(|file| crate_of(file)), &CIRCLES, "files in import circles"));
-}
-
-/// Only some product files know how repeated requests are recognized.
-#[test]
-fn idempotence_stays_in_its_places() {
-    let made_up = [
-        ("api/src/lib.rs", "mod a; #[cfg(test)] mod model; #[cfg(test)] mod tests { use x::ProducerStamp; }"),
-        ("api/src/a.rs", "use x::ProducerStamp;"),
-        ("api/src/model.rs", "use x::ProducerStamp;"),
-    ];
-    let made_up = made_up.map(|(path, text)| (path.to_owned(), text.to_owned())).into();
-    let complaints = idempotence_complaints(&made_up, &["api/src/c.rs"]);
-    assert_eq!(complaints.len(), 2, "the rule can fail");
-    assert!(complaints[0].starts_with("api/src/a.rs") && complaints[1].starts_with("api/src/c.rs"), "{complaints:?}");
-    assert_none(&idempotence_complaints(&sources(), &IDEMPOTENCE_FILES));
+    assert_none(&Vec::from_iter(circles.iter().map(ToString::to_string)));
 }
 
 /// Comments and code are at most as wide as formatted code.
@@ -305,8 +227,15 @@ fn lines_have_a_width() {
     assert_eq!(found, [at(1), at(2), at(4)], "the rule can fail");
     let sources = sources();
     let wide: Vec<String> = sources.iter().flat_map(|(path, text)| width_complaints(path, text)).collect();
-    wide.iter().for_each(|line| println!("{line}"));
-    assert_none(&count_complaints(wide.iter().map(|line| crate_of(line)), &WIDE_LINES, "lines that are too wide"));
+    assert_none(&wide);
+}
+
+/// A folder can be read at a glance, and has all files of its module.
+#[test]
+fn folders_are_small_and_whole() {
+    let made_up = (0..21).map(|number| format!("a/b/{number}.rs")).chain(["a/b.rs".to_owned()]);
+    assert_eq!(folder_complaints(&made_up.collect()).len(), 2, "the rules can fail");
+    assert_none(&folder_complaints(&sources().into_keys().collect()));
 }
 
 /// Large files and functions do not grow, and there are no new ones.

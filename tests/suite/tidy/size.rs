@@ -1,6 +1,6 @@
-//! Limits for the size of files, functions and lines.
+//! Limits for the size of folders, files, functions and lines.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::source::Code;
 
@@ -8,6 +8,7 @@ use super::source::Code;
 pub(super) const FILE_LINES: usize = 600;
 pub(super) const FUNCTION_LINES: usize = 70;
 pub(super) const LINE_COLUMNS: usize = 120;
+const FOLDER_FILES: usize = 20;
 
 /// All files and functions over the limits with their number of lines.
 pub(super) fn large(sources: &BTreeMap<String, String>) -> BTreeMap<String, usize> {
@@ -54,15 +55,21 @@ pub(super) fn width_complaints(path: &str, text: &str) -> Vec<String> {
     wide.map(|(at, _)| format!("{path}:{} is wider than {LINE_COLUMNS} columns", at + 1)).collect()
 }
 
-/// Compares the number of findings in each crate with the known one.
-pub(super) fn count_complaints<'a>(
-    found: impl Iterator<Item = &'a str>,
-    known: &[(&str, usize)],
-    what: &str,
-) -> Vec<String> {
-    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-    found.for_each(|folder| *counts.entry(folder).or_default() += 1);
-    let limit = |folder| known.iter().find(|(of, _)| *of == folder).map_or(0, |(_, limit)| *limit);
-    let grown = counts.into_iter().filter(|(folder, count)| *count > limit(*folder));
-    grown.map(|(folder, count)| format!("{folder} has {count} {what}, and may have {}", limit(folder))).collect()
+/// Folders with too many files, and files beside a folder of their name.
+pub(super) fn folder_complaints(paths: &BTreeSet<String>) -> Vec<String> {
+    let mut counts = BTreeMap::<&str, usize>::new();
+    for (folder, _) in paths.iter().filter_map(|path| path.rsplit_once('/')) {
+        *counts.entry(folder).or_default() += 1;
+    }
+
+    let mut complaints = Vec::new();
+    for (folder, count) in counts {
+        if count > FOLDER_FILES {
+            complaints.push(format!("{folder} has {count} files, and may have {FOLDER_FILES}"));
+        }
+        if paths.contains(&format!("{folder}.rs")) {
+            complaints.push(format!("{folder}.rs belongs in {folder}/mod.rs"));
+        }
+    }
+    complaints
 }
