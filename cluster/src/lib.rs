@@ -61,22 +61,16 @@ pub use config::{
     PRODUCER_EXPIRATION, RETENTION_CHECK_INTERVAL,
 };
 pub use cursor::{Gap, GapReason, LogPosition, ResumedCursor, TopicCursor};
-pub use error::Error;
-pub use error::InvalidCursor;
-pub use error::{CommitError, MemberError};
+pub use error::{CommitError, Error, InvalidCursor, MemberError};
 pub use faults::{Availability as PartitionAvailability, FAULTS_SHOWN, Fault, FaultKind, Health};
-pub use gateway::{BoundName, Usage};
 pub use gateway::{
-    ClusterDescription, EnsureOutcome, FetchRequest, Gateway, GroupLag, GroupMember, GroupOverview, GroupPoll,
-    GroupStart, GroupStats, KeyRouting, MemberPosition, NewRecord, NewTopic, NodeDescription, NodeOverview,
-    NodeStanding, OffsetChange, PartialWrite, PartitionDescription, PartitionLag, PartitionResult, PartitionStats,
-    PendingProduce, Produce, ProduceError, ProduceOptions, ProduceResponse, RecordError, RecordErrors, RecordField,
-    RecordPlacement, RecordRule, RequestIdentity, ResetTarget, RetryBy, TopicChange, TopicDescription, TopicOverview,
-    TopicStats, Work,
-};
-pub use gateway::{
-    ElectionOutcome, NewMove, NewToken, PartitionElection, PartitionName, QuorumDescription, ReassignmentDescription,
-    ReusableTicket,
+    BoundName, ClusterDescription, ElectionOutcome, EnsureOutcome, FetchRequest, Gateway, GroupLag, GroupMember,
+    GroupOverview, GroupPoll, GroupStart, GroupStats, KeyRouting, MemberPosition, NewMove, NewRecord, NewToken,
+    NewTopic, NodeDescription, NodeOverview, NodeStanding, OffsetChange, PartialWrite, PartitionDescription,
+    PartitionElection, PartitionLag, PartitionName, PartitionResult, PartitionStats, PendingProduce, Produce,
+    ProduceError, ProduceOptions, ProduceResponse, QuorumDescription, ReassignmentDescription, RecordError,
+    RecordErrors, RecordField, RecordPlacement, RecordRule, RequestIdentity, ResetTarget, RetryBy, ReusableTicket,
+    TopicChange, TopicDescription, TopicOverview, TopicStats, Usage, Work,
 };
 pub use groups::{
     CommittedOffset, GroupCursor, GroupDescription, GroupState, GroupSubscription, GroupSummary, MemberDescription,

@@ -17,7 +17,7 @@ use axum::http::{HeaderMap, HeaderValue, Response, StatusCode};
 use bytes::Bytes;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use metrics::Counter;
-use tidegate_cluster::subscription::Pieces;
+use tidegate_cluster::stored::Pieces;
 use tidegate_cluster::{Admission, Error, FileRanges, Permit};
 use tokio::task::JoinHandle;
 

@@ -10,9 +10,8 @@ use super::Broker;
 use crate::error::Error;
 use crate::metadata::command::{Command, CommandRejection, CommandResult, PartitionId};
 use crate::metadata::image::{Node, NodeState};
-use crate::metadata::name_nodes;
 use crate::metadata::quorum::QuorumError;
-use crate::metadata::version;
+use crate::metadata::{name_nodes, version};
 use crate::partition::HAND_OVER_MAX;
 use crate::standing::DOUBT_MAX;
 

@@ -11,9 +11,8 @@ use std::time::Duration;
 
 use tidegate_types::NodeId;
 
-use super::Controller;
 use super::messages::{ChangeReply, Introduction, JoinReply, MemberChange};
-use super::voters;
+use super::{Controller, voters};
 use crate::error::Error;
 use crate::metadata::command::{Command, CommandRejection, CommandResult};
 use crate::metadata::quorum::{MetadataQuorum as _, QuorumError};

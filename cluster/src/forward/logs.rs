@@ -292,7 +292,11 @@ impl Log {
     /// As [`LogState::resume_at`].
     pub(crate) fn resume_at(&self, next: Offset, epoch: Option<LeaderEpoch>) -> Offset {
         match self {
-            Self::Local(partition) => LogState::of(partition).resume_at(next, epoch),
+            Self::Local(partition) => match partition.offsets() {
+                // Most readers are in the present epoch, and a description looks at every segment.
+                offsets if epoch >= offsets.role.epoch() => next.min(offsets.log_end),
+                _ => LogState::of(partition).resume_at(next, epoch),
+            },
             Self::Routed(log) => log.state().resume_at(next, epoch),
         }
     }

@@ -3,8 +3,7 @@
 use serde::{Deserialize, Serialize};
 use tidegate_types::{ErrorCode, Offset};
 
-use crate::error::{CommitError, MemberError};
-use crate::error::{Error, RangeReason};
+use crate::error::{CommitError, Error, MemberError, RangeReason};
 
 /// The errors whose fields a client sees, and all others by their code.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

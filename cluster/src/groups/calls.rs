@@ -14,8 +14,7 @@ use super::membership::MemberEpoch;
 use super::offsets_by_topic::OffsetsByTopic;
 use super::owners::Addition;
 use super::state::GroupSubscription;
-use crate::error::Error;
-use crate::error::MemberError;
+use crate::error::{Error, MemberError};
 use crate::forward::LogStates;
 use crate::security::principal::Principal;
 

@@ -10,14 +10,13 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use serde::{Deserialize, Serialize};
-use tidegate_types::{MemberId, TopicId, TopicName};
+use tidegate_types::{Assignor, MemberId, TopicId, TopicName};
 
 use super::assignor::{Assignment, MemberInput, TopicInput, assign};
 use super::log_record::GroupRecord;
 use super::state::{Group, GroupSubscription, Ownership, has, partitions};
 use crate::error::MemberError;
 use crate::metadata::image::MetadataImage;
-use tidegate_types::Assignor;
 
 /// What a member's request says of the member's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,11 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use serde::{Deserialize, Serialize};
-use tidegate_types::{LeaderEpoch, MemberId, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
+use tidegate_types::{Assignor, LeaderEpoch, MemberId, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
 
 use super::assignor::Assignment;
 use crate::security::principal::Principal;
-use tidegate_types::Assignor;
 
 /// About the memory of a group, a member and an offset, each without the texts whose length varies much; and of one
 /// more text.

@@ -10,8 +10,7 @@ use super::Partition;
 use crate::admission::Admission;
 use crate::error::Error;
 use crate::faults::FaultKind;
-use crate::stored::read;
-use crate::stored::{Batches, find};
+use crate::stored::{Batches, find, read};
 
 /// The result of a read.
 #[derive(Debug)]

@@ -3,8 +3,7 @@
 
 use std::sync::Arc;
 
-use futures_util::StreamExt as _;
-use futures_util::stream;
+use futures_util::{StreamExt as _, stream};
 use tidegate_storage::{JournalStatus, LogKey};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};

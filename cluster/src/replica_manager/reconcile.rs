@@ -6,8 +6,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use futures_util::StreamExt as _;
-use futures_util::stream;
+use futures_util::{StreamExt as _, stream};
 use tidegate_types::{PartitionIndex, TopicPartition};
 
 use super::registry::{OpenTopic, OpenTopics, PartitionRegistry, Slot};

@@ -7,8 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::StreamExt as _;
-use futures_util::stream;
+use futures_util::{StreamExt as _, stream};
 use tidegate_storage::{LogKey, PreviousShutdown};
 use tidegate_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 use tokio::time::{Instant, MissedTickBehavior, interval_at};

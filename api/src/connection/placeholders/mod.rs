@@ -20,7 +20,7 @@ use std::sync::{Arc, LazyLock};
 use bytes::Bytes;
 use http_body::Frame;
 use parking_lot::{Mutex, MutexGuard};
-use tidegate_cluster::subscription::Pieces;
+use tidegate_cluster::stored::Pieces;
 use tidegate_cluster::{FileRange, FileRanges};
 
 /// The longest part of a file that is sent at once, and read ahead from a slow disk.

@@ -1,18 +1,15 @@
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use tidegate_storage::io::{Crash, Failure, FaultPlan, Faulty, Io, Operation};
 use tidegate_storage::kv::KvStore;
 use tidegate_types::batch::StoredBatches;
 use tidegate_types::time::SystemClock;
-use tidegate_types::{ClusterId, ErrorCode, Offset, PartitionIndex, TopicName, TopicPartition};
+use tidegate_types::{ClusterId, ErrorCode, Limits, NodeId, Offset, PartitionIndex, TopicName, TopicPartition};
 use uuid::Uuid;
-
-use std::collections::BTreeMap;
-use std::time::Duration;
-
-use tidegate_types::{Limits, NodeId};
 
 use super::*;
 use crate::config::*;
@@ -24,6 +21,7 @@ use crate::{
     Acks, AppendReceipt, BrokerConfig, EnsureOutcome, FetchRequest, Gateway, NewTopic, Principal, ProduceError,
     TopicChange,
 };
+use produce::{Sent, text};
 
 mod compact;
 mod durability;
@@ -37,8 +35,6 @@ mod retention;
 mod subscription;
 mod topics;
 mod trim;
-
-use produce::{Sent, text};
 
 const LONG: Duration = Duration::from_secs(60);
 

@@ -7,8 +7,7 @@ use futures_util::future::join_all;
 use tidegate_types::{GroupId, MemberId, Offset, TopicName, TopicPartition};
 
 use super::coordinator::unexpected;
-use crate::error::CommitError;
-use crate::error::Error;
+use crate::error::{CommitError, Error};
 use crate::forward::LeaderWait;
 use crate::gateway::Gateway;
 use crate::gateway::topics::violation;

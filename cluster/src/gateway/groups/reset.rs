@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tidegate_types::{GroupId, Offset, TopicName, TopicPartition};
 
-use crate::error::CommitError;
-use crate::error::Error;
+use crate::error::{CommitError, Error};
 use crate::gateway::Gateway;
 use crate::gateway::topics::violation;
 use crate::groups::OffsetCommit;

@@ -16,10 +16,10 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use tidegate_types::Assignor;
-use tidegate_types::TopicId;
+use tidegate_types::{Assignor, TopicId};
 
 use group::Group;
+
 pub use input::{Assignment, MemberInput, TopicInput};
 
 /// Assigns each partition of a topic to one member that subscribes to the topic. `members` are by member id.

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidegate_types::{GroupId, LeaderEpoch, MemberId, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
+use tidegate_types::{Assignor, GroupId, LeaderEpoch, MemberId, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
 
 use super::assignor::Assignment;
 pub(crate) use super::state::GroupRecord;
@@ -13,7 +13,6 @@ use super::state::{AwaitedTopic, AwaitedTopics, CommittedOffset, GroupSubscripti
 pub(crate) use crate::coordinator::wire::WireError;
 use crate::coordinator::wire::{Reader, Writer};
 use crate::security::principal::Principal;
-use tidegate_types::Assignor;
 
 /// Kafka's numbers of record types.
 mod kind {

@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use tidegate_types::{
-    GroupId, LeaderEpoch, MemberId, NodeId, Offset, PartitionIndex, Timestamp, TopicConfig, TopicId, TopicName,
+    Assignor, GroupId, LeaderEpoch, MemberId, NodeId, Offset, PartitionIndex, Timestamp, TopicConfig, TopicId,
+    TopicName,
 };
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -24,7 +25,6 @@ use super::state::GroupSubscription;
 use crate::error::MemberError;
 use crate::metadata::image::{MetadataImage, PartitionState, Topic};
 use crate::metadata::version::Versions;
-use tidegate_types::Assignor;
 
 const MEMBERS: usize = 5;
 

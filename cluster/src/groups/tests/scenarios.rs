@@ -13,8 +13,7 @@ use super::super::member_state::MemberTimeout;
 use super::super::membership::MemberEpoch;
 use super::super::state::GroupSubscription;
 use super::{Act, Simulation, id, image, member, subscription};
-use crate::error::CommitError;
-use crate::error::MemberError;
+use crate::error::{CommitError, MemberError};
 use crate::metadata::image::MetadataImage;
 
 /// Members with instance ids, each of which calls until it has its partitions.

@@ -14,10 +14,9 @@ use serde::{Deserialize, Serialize};
 use tidegate_storage::kv::KvStore;
 use uuid::Uuid;
 
-use super::log_store::Failure;
+use super::log_store::{Failure, blocking};
 use super::status::QuorumError;
 use crate::metadata::codec;
-use crate::stored::blocking;
 
 /// A moment in the life of a store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

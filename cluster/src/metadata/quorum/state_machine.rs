@@ -14,14 +14,13 @@ use openraft::{
 use tidegate_storage::kv::{KvStore, MetadataBatch, MetadataKey, StoredSnapshot};
 use tokio::sync::watch;
 
-use super::log_store::Failure;
+use super::log_store::{Failure, blocking};
 use super::raft::{AppliedRecord, Member, SnapshotRecord, StoredRaftState, TypeConfig};
 use crate::metadata::codec;
 use crate::metadata::command::CommandResult;
 use crate::metadata::election::{Effect, ElectionKind};
 use crate::metadata::image::{MetadataImage, VersionedImage};
 use crate::metadata::state::MetadataState;
-use crate::stored::blocking;
 
 pub(super) struct StateMachine {
     kv: Arc<KvStore>,

@@ -12,8 +12,7 @@ use crate::partition::role::{FollowerReport, OnlineNode, ReplicaProgress, RoleCh
 use crate::partition::{Partition, PartitionOffsets};
 use crate::peer::body::BodyPart;
 use crate::peer::replication::{FETCH_BYTES_MAX, KnownOffsets, LogEnds, ReplicaCall, ReplicaResponse, Trouble};
-use crate::stored::FileRanges;
-use crate::stored::find;
+use crate::stored::{FileRanges, find};
 
 /// How long a fetch waits for records when there are only new offsets to tell.
 const OFFSETS_DELAY: Duration = Duration::from_millis(50);

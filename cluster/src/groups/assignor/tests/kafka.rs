@@ -11,9 +11,9 @@ use std::process::{Command, Stdio};
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::TestRunner;
 use serde::{Deserialize, Serialize};
+use tidegate_types::Assignor;
 
 use super::model::{self, Group, Partitions};
-use tidegate_types::Assignor;
 
 /// A group, and what Kafka assigns.
 #[derive(Debug, Serialize, Deserialize)]

@@ -4,9 +4,9 @@ mod model;
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
+use tidegate_types::Assignor;
 
 use model::{Group, Slot};
-use tidegate_types::Assignor;
 
 /// Changes of a group, and the assignment that they lead to.
 type Step = (&'static str, &'static str);

@@ -5,11 +5,10 @@ use std::fmt;
 
 use proptest::prelude::*;
 use serde::{Deserialize, Serialize};
-use tidegate_types::{PartitionIndex, TopicId};
+use tidegate_types::{Assignor, PartitionIndex, TopicId};
 use uuid::Uuid;
 
 use crate::groups::assignor::{Assignment, MemberInput, TopicInput, assign};
-use tidegate_types::Assignor;
 
 /// A topic and one of its partitions.
 pub(super) type Slot = (String, u32);

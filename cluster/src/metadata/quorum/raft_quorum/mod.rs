@@ -21,7 +21,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::MetadataQuorum;
 use super::elections::Elections;
-use super::log_store::{Failure, LogStore};
+use super::log_store::{Failure, LogStore, blocking};
 use super::network::{self, Network, SnapshotInbox};
 use super::raft::{Member, TypeConfig};
 use super::raft_config::{Bootstrap, RaftConfig};
@@ -33,7 +33,6 @@ use crate::metadata::image::{ClusterSecret, MetadataImage, VersionedImage};
 use crate::metadata::version::Versions;
 use crate::peer::Transport;
 use crate::peer::message::{Kind, NodeIdentity, PeerError, PeerRequest, json};
-use crate::stored::blocking;
 
 /// A member of the quorum. Its node id and store id are those of its store.
 pub struct RaftQuorum {
