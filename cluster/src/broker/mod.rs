@@ -1,7 +1,6 @@
 //! The [`Broker`]: the state of a running node, and the start and stop of its parts.
 
 mod changes;
-mod cluster_config;
 mod compaction;
 mod health;
 pub mod peer_service;
@@ -364,6 +363,21 @@ impl Broker {
         match self.inner.quorum.propose(command).await? {
             CommandResult::Done { version } => Ok(Ok(version)),
             CommandResult::Refused(refusal) => Ok(Err(refusal)),
+        }
+    }
+}
+
+/// The first configs of the cluster come from the configuration of its first node.
+impl Broker {
+    /// Stores this node's configs as those of the cluster, unless the cluster has had configs before.
+    async fn seed_cluster_config(&self) -> Result<(), Error> {
+        if self.metadata().image.config.is_some() {
+            return Ok(());
+        }
+        let config = self.inner.config.cluster_config.clone();
+        match self.propose_patiently(Command::SeedClusterConfig { config }).await? {
+            Ok(_) | Err(CommandRejection::ClusterConfigExists) => Ok(()),
+            Err(rejection) => Err(Error::Internal(format!("the cluster got no configs: {rejection}"))),
         }
     }
 }

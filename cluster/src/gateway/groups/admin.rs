@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tidegate_types::{GroupId, MemberId, Offset, TopicName, TopicPartition};
 
-use super::coordinator::unexpected;
+use super::unexpected;
 use crate::error::{CommitError, Error};
 use crate::forward::LeaderWait;
 use crate::gateway::Gateway;

@@ -2,7 +2,6 @@
 
 pub(super) mod admin;
 mod call;
-mod coordinator;
 pub(super) mod lag;
 pub(super) mod member;
 pub(super) mod reset;
@@ -15,13 +14,14 @@ use tidegate_types::{GroupId, MemberId, Offset, PartitionIndex, TopicId, TopicNa
 use tokio::time::Instant;
 
 use self::call::DisconnectGuard;
-use self::coordinator::unexpected;
 use self::member::{GroupMember, MemberPosition};
 use super::Gateway;
+use crate::coordinator::StateMachine as _;
 use crate::error::{Error, RangeReason};
 use crate::forward::{LeaderWait, LogStates, PartitionRef, Seen};
 use crate::groups::{
-    CursorPosition, GroupCall, GroupCursor, GroupReply, GroupSubscription, MemberState, Position, Progress,
+    CursorPosition, GroupCall, GroupCoordinator, GroupCursor, GroupReply, GroupSubscription, MemberState,
+    OFFSETS_TOPIC, Position, Progress,
 };
 use crate::metadata::image::{MetadataImage, Topic};
 use crate::subscription::{FetchLimits, Fetched, OffsetReset, ReadBound, StartPosition, Subscription};
@@ -382,4 +382,26 @@ fn positions(cursor: &GroupCursor) -> Vec<Position> {
         leader_epoch: at.leader_epoch,
     };
     cursor.positions.iter().map(position).collect()
+}
+
+impl Gateway {
+    /// The partition whose leader coordinates a group. The topic with the groups' state is created at the first use.
+    pub(crate) async fn coordinator(&self, group: &GroupId) -> Result<PartitionRef, Error> {
+        if self.is_draining() {
+            return Err(Error::Draining);
+        }
+        let topic = self.internal_topic(GroupCoordinator::TOPIC).await?;
+        Ok(PartitionRef::new(&topic, PartitionIndex::new(group.partition(topic.partition_count()))))
+    }
+
+    /// The partitions of all coordinators.
+    pub(crate) fn coordinators(&self) -> Vec<PartitionRef> {
+        let Ok(topic) = self.broker.topic(OFFSETS_TOPIC) else { return Vec::new() };
+        (0..topic.partition_count()).map(|index| PartitionRef::new(&topic, PartitionIndex::new(index))).collect()
+    }
+}
+
+/// The error for a reply that does not belong to its call.
+fn unexpected() -> Error {
+    Error::Internal("a coordinator has given the reply of another call".to_owned())
 }

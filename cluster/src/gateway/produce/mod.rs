@@ -5,7 +5,6 @@
 //! is not refused before its partitions have been asked for the records.
 
 pub(super) mod error;
-mod key_routing;
 pub(super) mod options;
 mod part;
 mod partitioner;
@@ -15,7 +14,6 @@ pub(super) mod request_identity;
 pub(super) mod response;
 mod stored_batches;
 pub(super) mod topic_rules;
-mod written_timestamps;
 
 use std::sync::Arc;
 
@@ -23,8 +21,7 @@ use tidegate_types::limits::BATCH_HEADER_BYTES;
 use tidegate_types::{PartitionIndex, ProducerStamp, RecordBatch, RecordSetBuilder, Timestamp};
 
 use self::error::ProduceError;
-use self::key_routing::key_scope;
-use self::options::{KeyRouting, ProduceOptions};
+use self::options::{KeyRouting, ProduceOptions, key_scope};
 use self::part::Part;
 use self::partitioner::Partitioner;
 use self::pending::{PendingProduce, State};

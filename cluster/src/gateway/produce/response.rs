@@ -1,10 +1,17 @@
 //! Where the records of a request are.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use tidegate_types::PartitionIndex;
+use bytes::Bytes;
+use tidegate_types::{BatchError, PartitionIndex, StoredBatches};
 
-use crate::append::AppendReceipt;
+use crate::append::{AppendReceipt, DuplicateStatus};
+use crate::error::Error;
+use crate::gateway::Gateway;
+use crate::gateway::cpu::Work;
+use crate::metadata::image::Topic;
+use crate::subscription::{FetchLimits, OffsetReset, StartPosition};
 
 /// Where the records of a request are.
 #[derive(Debug, Clone, Default)]
@@ -36,4 +43,68 @@ pub struct RecordPlacement {
     pub part: usize,
     /// The record's timestamp in milliseconds, unless the topic replaces it.
     pub timestamp: i64,
+}
+
+/// The records have been acknowledged, so there is nothing to wait for.
+const LIMITS: FetchLimits =
+    FetchLimits { max_bytes: 1 << 20, min_bytes: 0, max_wait: Duration::ZERO, max_offsets: None };
+
+/// The timestamps of records that an earlier request wrote. Those of its retry may differ.
+impl Gateway {
+    /// Adds the timestamps of records that an earlier request wrote. Records that no longer exist, or cannot be read
+    /// now, get none.
+    pub async fn add_written_timestamps(&self, topic: &Topic, response: &mut ProduceResponse) {
+        for PartitionResult { partition, receipt, timestamps } in &mut response.partitions {
+            let Some(receipt) = receipt.as_ref().filter(|receipt| receipt.origin == DuplicateStatus::Replayed) else {
+                continue;
+            };
+            // The reader is large. Without the box it would be part of the future of every produce.
+            match Box::pin(read_timestamps(self, topic, *partition, receipt)).await {
+                Ok(found) => *timestamps = found,
+                Err(error) => {
+                    tracing::warn!(topic = %topic.name, %partition, code = %error.code(), "the timestamps of a repeated request were not read");
+                }
+            }
+        }
+    }
+}
+
+async fn read_timestamps(
+    gateway: &Gateway,
+    topic: &Topic,
+    partition: PartitionIndex,
+    receipt: &AppendReceipt,
+) -> Result<BTreeMap<u64, i64>, Error> {
+    let first = receipt.base_offset.get();
+    let last = receipt.last_offset.get();
+    // The first records may have been trimmed.
+    let mut reader =
+        gateway.subscribe_to(topic, partition, StartPosition::Offset(first), OffsetReset::Earliest).await?;
+    let mut found = BTreeMap::new();
+    while let Some(fetched) = reader.next(LIMITS).await?.pop() {
+        let work = Work::on_batches(&fetched.batches);
+        let next = fetched.next_offset.get();
+        found.extend(gateway.compute(work, move || timestamps(&fetched.batches, first, last)).await??);
+        if next > last {
+            break;
+        }
+    }
+    Ok(found)
+}
+
+fn timestamps(batches: &Bytes, first: u64, last: u64) -> Result<Vec<(u64, i64)>, BatchError> {
+    let mut found = Vec::new();
+    for batch in StoredBatches::new(batches.clone()) {
+        let batch = batch?;
+        if batch.header.last_offset().get() < first || batch.header.first_offset().get() > last {
+            continue;
+        }
+        for record in &batch.records()? {
+            let record = record?;
+            if (first..=last).contains(&record.offset.get()) {
+                found.push((record.offset.get(), record.timestamp.millis()));
+            }
+        }
+    }
+    Ok(found)
 }

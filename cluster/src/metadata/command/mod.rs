@@ -3,8 +3,8 @@
 //! The proposer chooses ids, times and random values and puts them into the command, so that all nodes that apply it
 //! have the same state. Commands are stored and sent as a version byte and JSON. Variants and fields are never renamed
 //! and never get another meaning.
-
-mod result;
+//!
+//! Nodes send the results to each other as JSON, so their variants and fields are never renamed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,14 +12,13 @@ use serde::{Deserialize, Serialize};
 use tidegate_types::{ClusterId, LeaderEpoch, NodeId, PartitionIndex, Timestamp, TopicId, TopicName};
 use uuid::Uuid;
 
-pub use self::result::{CommandRejection, CommandResult};
 use super::evidence::LogTip;
 use super::history::HistoryChange;
 use super::node::NodeProcess;
 use super::secret::ClusterSecret;
 use super::version::{self, ACCOUNTS, EVIDENCE, FIRST, NODES, OWNERS};
 use crate::security::principal::Principal;
-use crate::security::{AccountChange, AuditEvent, AuditKind, TokenKind};
+use crate::security::{AccountChange, AccountRejection, AuditEvent, AuditKind, TokenKind};
 
 /// A change of the metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -380,6 +379,118 @@ pub enum RequestedElection {
     Preferred,
     /// A partition without a leader gets one that may lack acknowledged records.
     Unclean,
+}
+
+/// The result of a command.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[must_use = "a command may be refused"]
+pub enum CommandResult {
+    /// The command was applied.
+    Done {
+        /// The index of its entry, which is the first metadata version with the change.
+        version: u64,
+    },
+    /// The command was rejected. Nothing was changed.
+    Refused(CommandRejection),
+}
+
+/// Why a command was rejected.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[serde(rename_all = "snake_case")]
+pub enum CommandRejection {
+    /// The cluster already has an id.
+    #[error("the cluster exists already")]
+    ClusterExists,
+    /// The cluster has no id yet.
+    #[error("the cluster does not exist yet")]
+    ClusterNotFound,
+    /// The cluster already has configs. Only `AlterClusterConfig` changes them.
+    #[error("the cluster has its configs already")]
+    ClusterConfigExists,
+    /// Another topic has the name or the id.
+    #[error("the topic exists already")]
+    TopicExists,
+    /// There is no such topic.
+    #[error("there is no such topic")]
+    TopicNotFound,
+    /// The number of partitions differs from what the proposer has seen.
+    #[error("the topic has {actual} partitions by now")]
+    PartitionsChanged {
+        /// The current number of partitions.
+        actual: u32,
+    },
+    /// The next producer id differs from what the proposer has seen.
+    #[error("the next producer id is {next} by now")]
+    ProducerIdsClaimed {
+        /// The next id.
+        next: i64,
+    },
+    /// The binding of the name differs from what the proposer has seen.
+    #[error("the producer has changed")]
+    ProducerChanged,
+    /// The maximum number of names is bound.
+    #[error("no more producers can be bound")]
+    TooManyProducers,
+    /// A replica is assigned to a node that is not registered.
+    #[error("node {node_id} is not registered")]
+    UnknownNode {
+        /// That node.
+        node_id: NodeId,
+    },
+    /// A partition has no replica or two replicas on one node, or there are no partitions.
+    #[error("the assignment of replicas is not possible")]
+    BadAssignment,
+    /// The node was fenced, unfenced or registered again since the proposer has seen it.
+    #[error("the state of the node has changed")]
+    NodeChanged,
+    /// The node has replicas.
+    #[error("node {node_id} has replicas of {partitions} partitions; move them to other nodes first")]
+    NodeHasReplicas {
+        /// The node.
+        node_id: NodeId,
+        /// The number of its replicas.
+        partitions: usize,
+    },
+    /// A node does not support the cluster version.
+    #[error("node {node_id} does not support cluster version {version}")]
+    VersionNotSupported {
+        /// The node.
+        node_id: NodeId,
+        /// The version.
+        version: u8,
+    },
+    /// The command needs a higher cluster version.
+    #[error("this needs cluster version {needed}; run `tidegate cluster upgrade finalize` first")]
+    VersionTooLow {
+        /// That version.
+        needed: u8,
+    },
+    /// A partition is being moved.
+    #[error("reassignment {id} is moving a partition of the request")]
+    ReassignmentInProgress {
+        /// The id of that reassignment.
+        id: u64,
+    },
+    /// There is no such reassignment.
+    #[error("there is no such reassignment")]
+    ReassignmentNotFound,
+    /// Only new replicas of a partition have all its records.
+    #[error(
+        "only the new replicas of {topic}-{partition} have all its records; start one of its former replicas first"
+    )]
+    CancelLosesRecords {
+        /// The topic.
+        topic: TopicName,
+        /// The partition.
+        partition: PartitionIndex,
+    },
+    /// The audit outbox has no room for the event.
+    #[error("the audit outbox is full")]
+    AuditOutboxFull,
+    /// A change of the accounts was refused.
+    #[error(transparent)]
+    Accounts(#[from] AccountRejection),
 }
 
 #[cfg(test)]
