@@ -44,7 +44,7 @@ struct State {
     identity: Arc<Identity>,
     /// It tells without a lock whether the metadata has changed since the last check. One request has several checks.
     metadata: watch::Receiver<VersionedImage>,
-    /// That of the accounts from which `rights` was derived.
+    /// The revision of the accounts from which `rights` was derived.
     revision: Revision,
     /// `None` if the credential was revoked.
     rights: Option<Rights>,
@@ -55,10 +55,17 @@ struct State {
 pub(crate) struct Rights {
     subject: Subject,
     /// The ACLs of the revision.
-    rights: Accounts,
+    acls: Accounts,
     meters: Chain,
     /// The last resource that was checked. One request checks its resource several times.
-    last: Option<(ResourceType, String, Operations)>,
+    last: Option<CheckedResource>,
+}
+
+#[derive(Debug)]
+struct CheckedResource {
+    resource_type: ResourceType,
+    name: String,
+    operations: Operations,
 }
 
 impl Caller {
@@ -135,7 +142,7 @@ impl Rights {
         let mut rates: Vec<_> = limited.map(|token| (token.id().to_string(), token.rate)).collect();
         rates.extend(quota.map(|rate| (identity.principal.to_string(), rate)));
         let meters = rates.into_iter().rev().map(|(owner, rate)| meters.of(owner, rate, clock.monotonic())).collect();
-        Some(Self { subject, rights: accounts.only_acls(), meters, last: None })
+        Some(Self { subject, acls: accounts.only_acls(), meters, last: None })
     }
 
     pub(crate) fn is_super(&self) -> bool {
@@ -143,22 +150,23 @@ impl Rights {
     }
 
     pub(crate) fn may(&mut self, operation: Operation, resource: Resource<'_>) -> bool {
-        if let Some((resource_type, name, operations)) = &self.last
+        if let Some(CheckedResource { resource_type, name, operations }) = &self.last
             && (*resource_type, name.as_str()) == (resource.resource_type, resource.name)
         {
             return operations.has(operation);
         }
-        let operations = self.subject.operations(&self.rights, resource);
-        self.last = Some((resource.resource_type, resource.name.to_owned(), operations));
+        let operations = self.subject.operations(&self.acls, resource);
+        self.last =
+            Some(CheckedResource { resource_type: resource.resource_type, name: resource.name.to_owned(), operations });
         operations.has(operation)
     }
 
     pub(crate) fn reads_all(&self, prefix: &str) -> bool {
-        self.subject.reads_all(&self.rights, prefix)
+        self.subject.reads_all(&self.acls, prefix)
     }
 
     pub(crate) fn writes_any(&self) -> bool {
-        self.subject.writes_any(&self.rights)
+        self.subject.writes_any(&self.acls)
     }
 
     pub(crate) fn admit(&self, clock: &dyn Clock, holds: bool) -> Result<InFlight, AccessError> {
@@ -166,7 +174,7 @@ impl Rights {
             return Ok(InFlight::default());
         }
         quota::admit(&self.meters, clock.monotonic(), holds)
-            .map_err(|(retry_after, quota)| AccessError::QuotaExceeded { quota, retry_after })
+            .map_err(|quota::Refusal { retry_after, quota }| AccessError::QuotaExceeded { quota, retry_after })
     }
 
     pub(crate) fn hold(&self) -> InFlight {

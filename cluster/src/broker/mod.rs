@@ -365,10 +365,8 @@ impl Broker {
             CommandResult::Refused(refusal) => Ok(Err(refusal)),
         }
     }
-}
 
-/// The first configs of the cluster come from the configuration of its first node.
-impl Broker {
+    /// The first configs of the cluster come from the configuration of its first node.
     /// Stores this node's configs as those of the cluster, unless the cluster has had configs before.
     async fn seed_cluster_config(&self) -> Result<(), Error> {
         if self.metadata().image.config.is_some() {

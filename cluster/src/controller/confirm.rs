@@ -109,9 +109,9 @@ impl Controller {
         let clients: Vec<_> = others.filter_map(|node| self.quorum.client(*node)).collect();
 
         // A dead node is fenced before this time.
-        let patience = image.controller_config.session_timeout * 3 / 2;
+        let reply_timeout = image.controller_config.session_timeout * 3 / 2;
         let members: Vec<_> = clients.iter().map(|client| client.to).collect();
-        self.confirmations().track(&members, |node| image.online_since(node).is_some(), patience, now);
+        self.confirmations().track(&members, |node| image.online_since(node).is_some(), reply_timeout, now);
         clients
     }
 

@@ -45,12 +45,12 @@ pub(super) struct Confirmations {
 }
 
 impl Confirmations {
-    /// Sets the other members. One that was online and silent for `patience` is unreachable until it answers.
+    /// Sets the other members. One that was online and silent for `timeout` is unreachable until it answers.
     pub(super) fn track(
         &mut self,
         members: &[NodeIdentity],
         is_online: impl Fn(NodeId) -> bool,
-        patience: Duration,
+        timeout: Duration,
         now: Instant,
     ) {
         self.members.retain(|_, member| members.contains(&member.identity));
@@ -66,7 +66,7 @@ impl Confirmations {
             if !is_online(identity.node_id) {
                 member.silent_since = now;
             }
-            member.is_unreachable |= now > member.silent_since + patience;
+            member.is_unreachable |= now > member.silent_since + timeout;
         }
     }
 
@@ -173,7 +173,7 @@ mod tests {
         }
     }
 
-    /// A node that is fenced before the patience ends is not reported. One that was reported stays so until it answers.
+    /// A node that is fenced before the timeout ends is not reported. One that was reported stays so until it answers.
     #[test]
     fn only_online_nodes_become_unreachable() {
         let start = Instant::now();

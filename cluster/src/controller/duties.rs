@@ -10,7 +10,7 @@ use tidegate_types::NodeId;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Controller;
-use super::sessions::Sessions;
+use super::sessions::NodeSessions;
 use super::voters::{Fit, next_voters};
 use crate::metadata::command::{Command, CommandResult, RequestedElection};
 use crate::metadata::image::{MetadataImage, NodeState};
@@ -45,7 +45,7 @@ impl Controller {
             if leaders.wait_for(is_elected).await.is_err() {
                 return;
             }
-            *self.sessions() = Sessions::new(Instant::now(), previous);
+            *self.sessions() = NodeSessions::new(Instant::now(), previous);
             // The previous controller has probably died.
             self.metadata().image.nodes.keys().for_each(|node| self.reported.add(*node));
             let duties = async {

@@ -13,7 +13,7 @@ use tidegate_types::NodeId;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::messages::{Heartbeat, Introduction, JoinReply};
-use super::{Controller, MemberStatus};
+use super::{Controller, MemberStatus, ReceivedReport};
 use crate::metadata::node::NodeState;
 use crate::metadata::quorum::{MetadataQuorum as _, QuorumError};
 use crate::peer::CallFailure;
@@ -29,7 +29,7 @@ const JOIN_PAUSE: Duration = Duration::from_millis(200);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The reply of one address, and the node that has given it.
-type Asked = Result<(NodeId, Result<JoinReply, QuorumError>), CallError>;
+type JoinResult = Result<(NodeId, Result<JoinReply, QuorumError>), CallError>;
 
 impl Controller {
     /// Sends a heartbeat at each interval, and at once if there is a new controller, a suspect or a fault.
@@ -77,7 +77,9 @@ impl Controller {
                 else {
                     return false;
                 };
-                let reports = reports.into_iter().flatten().map(|(node, report)| (node, (report, Instant::now())));
+                let arrived_at = Instant::now();
+                let reports =
+                    reports.into_iter().flatten().map(|(node, report)| (node, ReceivedReport { report, arrived_at }));
                 *self.reports.lock() = reports.collect();
                 true
             }
@@ -129,7 +131,7 @@ impl Controller {
                 reply => (from.node_id, reply),
             })
         };
-        let replies: Vec<Asked> = join_all(addresses.iter().map(ask).collect::<Vec<_>>()).await;
+        let replies: Vec<JoinResult> = join_all(addresses.iter().map(ask).collect::<Vec<_>>()).await;
         if let Some((cluster_id, secret)) = self.config.new_cluster.filter(|_| self.may_found(&me, &replies)) {
             self.quorum.found(cluster_id, secret).await?;
             tracing::info!(%cluster_id, "all founders have empty data directories: this node has founded the cluster");
@@ -155,7 +157,7 @@ impl Controller {
             .collect()
     }
 
-    fn may_found(&self, me: &Introduction, replies: &[Asked]) -> bool {
+    fn may_found(&self, me: &Introduction, replies: &[JoinResult]) -> bool {
         let has_none = |node: &NodeId| {
             replies.iter().any(|reply| matches!(reply, Ok((from, Ok(JoinReply::NoCluster))) if from == node))
         };
@@ -184,7 +186,7 @@ impl Controller {
 fn status_after<'a>(
     me: &Introduction,
     why_no_election: Option<&str>,
-    replies: impl Iterator<Item = (&'a String, &'a Asked)>,
+    replies: impl Iterator<Item = (&'a String, &'a JoinResult)>,
 ) -> Option<MemberStatus> {
     let mut refusal = None;
     let mut advice = None;

@@ -36,7 +36,7 @@ use tokio_util::task::TaskTracker;
 use self::confirmations::{Confirmations, Hashed};
 pub use self::messages::MemberChange;
 use self::messages::{Heartbeat, Introduction};
-use self::sessions::Sessions;
+use self::sessions::NodeSessions;
 use self::suspects::Suspects;
 pub use self::suspects::WatchedTransport;
 use crate::metadata::image::{ClusterSecret, VersionedImage};
@@ -96,15 +96,21 @@ pub struct Controller {
     hash: Mutex<Hashed>,
     /// The report of this node; `None` until its broker has started.
     own_report: watch::Sender<Option<NodeReport>>,
-    /// The latest report of each node, and when it has arrived here.
-    reports: Mutex<BTreeMap<NodeId, (NodeReport, Instant)>>,
-    sessions: Mutex<Sessions>,
+    /// The latest report of each node.
+    reports: Mutex<BTreeMap<NodeId, ReceivedReport>>,
+    sessions: Mutex<NodeSessions>,
     /// The nodes that heartbeats have reported.
     reported: Suspects,
     /// Held while the members are changed.
     changing: tokio::sync::Mutex<()>,
     stopped: CancellationToken,
     tasks: TaskTracker,
+}
+
+#[derive(Debug)]
+struct ReceivedReport {
+    report: NodeReport,
+    arrived_at: Instant,
 }
 
 impl Controller {
@@ -121,7 +127,7 @@ impl Controller {
             hash: Mutex::default(),
             own_report: watch::Sender::new(None),
             reports: Mutex::default(),
-            sessions: Mutex::new(Sessions::new(Instant::now(), None)),
+            sessions: Mutex::new(NodeSessions::new(Instant::now(), None)),
             reported: Suspects::default(),
             changing: tokio::sync::Mutex::default(),
             stopped: CancellationToken::new(),
@@ -207,8 +213,8 @@ impl Controller {
     pub(crate) fn reports(&self) -> Reports {
         let session_timeout = self.metadata().image.controller_config.session_timeout;
         let mut reports = self.reports.lock();
-        reports.retain(|_, (_, arrived_at)| arrived_at.elapsed() < session_timeout);
-        reports.iter().map(|(node, (report, _))| (*node, report.clone())).collect()
+        reports.retain(|_, received| received.arrived_at.elapsed() < session_timeout);
+        reports.iter().map(|(node, received)| (*node, received.report.clone())).collect()
     }
 
     fn take_heartbeat(&self, node: NodeId, heartbeat: &Heartbeat) -> Result<Option<Reports>, QuorumError> {
@@ -219,7 +225,7 @@ impl Controller {
         heartbeat.suspects.iter().for_each(|suspect| self.reported.add(*suspect));
 
         let Some(report) = heartbeat.report.clone() else { return Ok(None) };
-        self.reports.lock().insert(node, (report, now));
+        self.reports.lock().insert(node, ReceivedReport { report, arrived_at: now });
         Ok(Some(self.reports()))
     }
 
@@ -248,7 +254,7 @@ impl Controller {
         self.quorum.watch().borrow().clone()
     }
 
-    fn sessions(&self) -> MutexGuard<'_, Sessions> {
+    fn sessions(&self) -> MutexGuard<'_, NodeSessions> {
         self.sessions.lock()
     }
 

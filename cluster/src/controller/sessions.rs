@@ -17,20 +17,26 @@ struct NodeSession {
     /// The `since` of the node in the metadata. A new value begins a new session.
     since: u64,
     heard_at: Instant,
-    /// A metadata version that the node has not applied yet, and since when that is known.
-    behind: Option<(u64, Instant)>,
+    behind: Option<Behind>,
+}
+
+/// A metadata version that a node has not applied yet, and since when that is known.
+#[derive(Debug, Clone, Copy)]
+struct Behind {
+    version: u64,
+    since: Instant,
 }
 
 /// When each node was last heard.
 #[derive(Debug)]
-pub(super) struct Sessions {
+pub(super) struct NodeSessions {
     sessions: BTreeMap<NodeId, NodeSession>,
     checked_at: Instant,
     /// The previous controller, until it has a session.
     previous: Option<NodeId>,
 }
 
-impl Sessions {
+impl NodeSessions {
     pub(super) fn new(now: Instant, previous: Option<NodeId>) -> Self {
         Self { sessions: BTreeMap::new(), checked_at: now, previous }
     }
@@ -40,8 +46,8 @@ impl Sessions {
     pub(super) fn heard(&mut self, node: NodeId, applied: u64, version: u64, now: Instant) {
         if let Some(session) = self.sessions.get_mut(&node) {
             session.heard_at = now;
-            let still_behind = session.behind.filter(|(version, _)| applied < *version);
-            session.behind = still_behind.or((applied < version).then_some((version, now)));
+            let still_behind = session.behind.filter(|behind| applied < behind.version);
+            session.behind = still_behind.or((applied < version).then_some(Behind { version, since: now }));
         }
     }
 
@@ -77,7 +83,7 @@ impl Sessions {
     /// The nodes that have sent no heartbeat for `timeout`, or whose metadata is stale, each with its `since`.
     pub(super) fn expired(&self, timeout: Duration, now: Instant) -> impl Iterator<Item = (NodeId, u64)> {
         let is_stale = move |session: &NodeSession| {
-            session.behind.is_some_and(|(_, since)| now > since + STALE_SESSIONS * timeout)
+            session.behind.is_some_and(|behind| now > behind.since + STALE_SESSIONS * timeout)
         };
         let expired =
             self.sessions.iter().filter(move |(_, session)| now > session.heard_at + timeout || is_stale(session));
@@ -94,9 +100,9 @@ mod tests {
 
     /// The first time in ms at which the node has expired, if the controller checks every 100 ms unless `step` returns
     /// false.
-    fn expires_at(mut step: impl FnMut(&mut Sessions, u64, Instant) -> Option<u64>) -> Option<u64> {
+    fn expires_at(mut step: impl FnMut(&mut NodeSessions, u64, Instant) -> Option<u64>) -> Option<u64> {
         let start = Instant::now();
-        let mut sessions = Sessions::new(start, None);
+        let mut sessions = NodeSessions::new(start, None);
         (0..30_000).step_by(100).find(|ms| {
             let now = start + Duration::from_millis(*ms);
             let Some(since) = step(&mut sessions, *ms, now) else { return false };
@@ -111,7 +117,7 @@ mod tests {
     fn silent_nodes_expire() {
         assert_eq!(expires_at(|_, _, _| Some(1)), Some(2_100));
         assert_eq!(expires_at(|_, ms, _| Some(if ms < 1_500 { 1 } else { 9 })), Some(3_600));
-        let beats_for_5_s = |sessions: &mut Sessions, ms, now| {
+        let beats_for_5_s = |sessions: &mut NodeSessions, ms, now| {
             if ms <= 5_000 {
                 sessions.heard(NODE, 7, 7, now);
             }
@@ -126,7 +132,7 @@ mod tests {
         let heard_at = |heartbeat| {
             expires_at(|sessions, ms, now| {
                 match ms {
-                    0 => *sessions = Sessions::new(now, Some(NODE)),
+                    0 => *sessions = NodeSessions::new(now, Some(NODE)),
                     _ if Some(ms) == heartbeat => sessions.heard(NODE, 7, 7, now),
                     _ => {}
                 }

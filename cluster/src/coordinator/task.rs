@@ -44,16 +44,16 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// A call in the queue.
 struct Queued<M: StateMachine> {
     call: M::Call,
-    caller: Option<Caller<M::Reply>>,
+    waiter: Option<Waiter<M::Reply>>,
 }
 
-struct Caller<R> {
+struct Waiter<R> {
     answer: oneshot::Sender<Result<Answer<R>, Error>>,
     /// Set before the call is decided.
     is_begun: Arc<AtomicBool>,
 }
 
-impl<R> Caller<R> {
+impl<R> Waiter<R> {
     /// Returns whether the caller still waits. If not, its call must change nothing.
     fn begin(&self) -> bool {
         self.is_begun.store(true, Ordering::SeqCst);
@@ -75,8 +75,8 @@ impl<M: StateMachine> CallQueue<M> {
     pub(super) async fn answer(&self, call: M::Call) -> Result<M::Reply, Error> {
         let (answer, mut result) = oneshot::channel();
         let is_begun = Arc::new(AtomicBool::new(false));
-        let caller = Some(Caller { answer, is_begun: Arc::clone(&is_begun) });
-        self.0.try_send(Queued { call, caller }).map_err(|error| match error {
+        let waiter = Some(Waiter { answer, is_begun: Arc::clone(&is_begun) });
+        self.0.try_send(Queued { call, waiter }).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => Error::Overloaded { what: M::QUEUE },
             mpsc::error::TrySendError::Closed(_) => Error::LeaderUnavailable,
         })?;
@@ -97,7 +97,7 @@ impl<M: StateMachine> CallQueue<M> {
 
     /// Queues a call without an answer. It is left out if the queue is full.
     pub(super) fn notify(&self, call: M::Call) {
-        let _ = self.0.try_send(Queued { call, caller: None });
+        let _ = self.0.try_send(Queued { call, waiter: None });
     }
 }
 
@@ -160,9 +160,9 @@ impl<M: StateMachine> CoordinatorTask<M> {
 
         let mut answers = Vec::new();
         let mut next = first;
-        while let Some(Queued { call, caller }) = next {
-            if caller.as_ref().is_none_or(Caller::begin) {
-                answers.push((caller, self.machine.answer(call, &mut step)));
+        while let Some(Queued { call, waiter }) = next {
+            if waiter.as_ref().is_none_or(Waiter::begin) {
+                answers.push((waiter, self.machine.answer(call, &mut step)));
             }
             let is_full = answers.len() >= STEP_CALLS || step.records.len() >= STEP_RECORDS;
             next = if is_full { None } else { queue.try_recv().ok() };
@@ -177,9 +177,9 @@ impl<M: StateMachine> CoordinatorTask<M> {
         if let Err(error) = &written {
             tracing::warn!(partition = %self.partition.id(), %error, "changes of a coordinator were not written; reading the log again");
         }
-        for (caller, answer) in answers {
-            if let Some(caller) = caller {
-                let _ = caller.answer.send(written.clone().and(answer));
+        for (waiter, answer) in answers {
+            if let Some(waiter) = waiter {
+                let _ = waiter.answer.send(written.clone().and(answer));
             }
         }
         is_written

@@ -199,8 +199,14 @@ struct Entry {
 #[derive(Debug, Default)]
 struct State {
     partitions: BTreeMap<(FaultKind, TopicId, PartitionIndex), Entry>,
-    /// The faults of the whole node, each with its start and its cause.
-    node: BTreeMap<FaultKind, (Timestamp, String)>,
+    /// The faults of the whole node.
+    node: BTreeMap<FaultKind, NodeEntry>,
+}
+
+#[derive(Debug)]
+struct NodeEntry {
+    since: Timestamp,
+    cause: String,
 }
 
 /// All faults of this node.
@@ -254,8 +260,9 @@ impl Faults {
     /// Sets the cause of a fault of the whole node; `None` if the node does not have it.
     pub(crate) fn set(&self, kind: FaultKind, cause: Option<String>) {
         let faults = &mut self.lock().node;
-        let since = faults.remove(&kind).map(|(since, _)| since);
-        faults.extend(cause.map(|cause| (kind, (since.unwrap_or_else(|| self.clock.wall()), cause))));
+        let since = faults.remove(&kind).map(|entry| entry.since);
+        faults
+            .extend(cause.map(|cause| (kind, NodeEntry { since: since.unwrap_or_else(|| self.clock.wall()), cause })));
     }
 
     /// Sets the faults that the metadata shows to those of `image`.
@@ -309,7 +316,7 @@ impl Faults {
                 since: entry.since,
                 detail: entry.detail.clone(),
             });
-        let of_node = state.node.iter().map(|(kind, (since, cause))| Fault {
+        let of_node = state.node.iter().map(|(kind, NodeEntry { since, cause })| Fault {
             kind: *kind,
             node: Some(me),
             partition: None,

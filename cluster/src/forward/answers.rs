@@ -109,7 +109,7 @@ impl OwnPartitions {
         let max_bytes = max_bytes.min(READ_BYTES_MAX);
         let Ok(partition) = self.get(of) else {
             return self
-                .read_replica(of, generation.0, from, to, max_bytes)
+                .read_replica(of, generation.epoch, from, to, max_bytes)
                 .await
                 .map(Some)
                 .ok_or(Error::LeaderUnavailable);
@@ -214,7 +214,7 @@ impl OwnPartitions {
     }
 }
 
-fn is_of(offsets: &PartitionOffsets, (epoch, repairs): Generation) -> bool {
+fn is_of(offsets: &PartitionOffsets, Generation { epoch, repairs }: Generation) -> bool {
     offsets.is_serving() && offsets.role.epoch() == Some(epoch) && offsets.repairs == repairs
 }
 

@@ -34,8 +34,18 @@ const CALL_BYTES_MAX: usize = 4 << 20;
 /// written.
 const DEADLINE_MARGIN: Duration = Duration::from_millis(100);
 
-/// A partition, and the first sequence of an append that has been overtaken.
-type QueueId = (PartitionRef, Option<(i64, i32)>);
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+struct QueueId {
+    of: PartitionRef,
+    /// An append that has been overtaken has its own queue.
+    overtaken: Option<Overtaken>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+struct Overtaken {
+    producer_id: i64,
+    sequence: i32,
+}
 
 /// The queues of this node. A queue exists, and has a task, while it has appends that are not answered.
 #[derive(Debug)]
@@ -174,10 +184,10 @@ impl Forward {
         };
         let batches = batches.into_iter().map(RecordBatch::into_bytes).collect();
         let mut queues = self.queues.queues.lock();
-        let mut id = (self.of, None);
-        id.1 = numbered
+        let mut id = QueueId { of: self.of, overtaken: None };
+        id.overtaken = numbered
             .filter(|stamp| queues.get(&id).is_some_and(|queue| queue.has_later(*stamp)))
-            .map(|stamp| (stamp.id, stamp.sequence));
+            .map(|stamp| Overtaken { producer_id: stamp.id, sequence: stamp.sequence });
         let start = |id: &QueueId| {
             tokio::spawn(Arc::clone(&self.queues).forward(id.clone()));
             Queue::default()
@@ -239,7 +249,7 @@ impl AppendQueues {
     /// Whether appends wait for a partition. Later ones have to queue behind them, also if this node has become the
     /// leader.
     pub(crate) fn has(&self, of: PartitionRef) -> bool {
-        self.queues.lock().contains_key(&(of, None))
+        self.queues.lock().contains_key(&QueueId { of, overtaken: None })
     }
 
     /// The way for an append whose request ends after `timeout`.
@@ -271,7 +281,7 @@ impl AppendQueues {
                 answered.extend(late.numbered);
                 late.reply.send(Err(late.attempts.last_error(Error::LeaderUnavailable)));
             }
-            let results = self.send(&id.0, &sending).await;
+            let results = self.send(&id.of, &sending).await;
             let is_last = self.leaders.is_stopping();
             let now = Instant::now();
             for (mut queued, result) in std::mem::take(&mut sending).into_iter().zip(results) {

@@ -84,7 +84,7 @@ impl LogState {
     }
 
     pub(super) fn generation(&self) -> Generation {
-        (self.epoch, self.repairs)
+        Generation { epoch: self.epoch, repairs: self.repairs }
     }
 
     /// As [`PartitionOffsets::known_end`](crate::partition::PartitionOffsets::known_end).

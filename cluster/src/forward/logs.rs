@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout};
 use super::answers::search;
 use super::leaders::{LeaderAndEpoch, Leaders, Retry, state_in};
 use super::log_state::{LogState, LogStates, Seen};
-use super::messages::{PartitionCall, PartitionRef, Search};
+use super::messages::{Generation, PartitionCall, PartitionRef, Search};
 use super::remote_error::RemoteError;
 use super::routed_log::{RoutedLog, RoutedLogs};
 use crate::error::Error;
@@ -263,12 +263,12 @@ impl Log {
         matches!(self, Self::Routed(log) if log.is_offline_in(image))
     }
 
-    /// A leader epoch and a number of repairs. While they stay the same, each offset keeps its record. `None` if that
-    /// is not known.
-    pub(crate) fn generation(&self) -> Option<(LeaderEpoch, u32)> {
+    /// While the generation stays the same, each offset keeps its record. `None` if it is not known.
+    pub(crate) fn generation(&self) -> Option<Generation> {
         match self {
             Self::Local(partition) => {
-                Some(partition.offsets()).and_then(|offsets| Some((offsets.role.epoch()?, offsets.repairs)))
+                let offsets = partition.offsets();
+                Some(Generation { epoch: offsets.role.epoch()?, repairs: offsets.repairs })
             }
             Self::Routed(log) => log.offsets.has_changed().is_ok().then_some(log.generation),
         }
@@ -347,7 +347,7 @@ async fn read_elsewhere(
     leaders: &Leaders,
 ) -> Option<(Bytes, Offset)> {
     let of = leaders.find(partition.id()).ok()?;
-    let generation = (partition.epoch(), partition.offsets().repairs);
+    let generation = Generation { epoch: partition.epoch(), repairs: partition.offsets().repairs };
     let call = PartitionCall::Read { of: of.clone(), generation, from: range.start, to: range.end, max_bytes };
 
     let (batches, next) = leaders.read_from_followers(&of, &call).await?;

@@ -48,7 +48,24 @@ impl PartitionRef {
 }
 
 /// The leader epoch of a log, and how often a repair has shortened it.
-pub(super) type Generation = (LeaderEpoch, u32);
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(from = "(LeaderEpoch, u32)", into = "(LeaderEpoch, u32)")]
+pub(crate) struct Generation {
+    pub(crate) epoch: LeaderEpoch,
+    pub(crate) repairs: u32,
+}
+
+impl From<(LeaderEpoch, u32)> for Generation {
+    fn from((epoch, repairs): (LeaderEpoch, u32)) -> Self {
+        Self { epoch, repairs }
+    }
+}
+
+impl From<Generation> for (LeaderEpoch, u32) {
+    fn from(generation: Generation) -> Self {
+        (generation.epoch, generation.repairs)
+    }
+}
 
 /// A call to the leader of partitions.
 #[derive(Debug, Clone, Serialize, Deserialize)]

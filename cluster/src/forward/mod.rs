@@ -25,5 +25,5 @@ pub(crate) use self::appends::{AppendQueues, Slot};
 pub(crate) use self::leaders::{Leaders, Retry};
 pub(crate) use self::log_state::{LogState, LogStates, Seen};
 pub(crate) use self::logs::{LeaderWait, Log, Logs};
-pub(crate) use self::messages::{PartitionCall, PartitionRef, Search, reply};
+pub(crate) use self::messages::{Generation, PartitionCall, PartitionRef, Search, reply};
 pub(crate) use self::routed_log::is_closed_log;

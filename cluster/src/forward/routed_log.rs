@@ -37,11 +37,17 @@ pub(crate) struct RoutedLog {
     leaders: Arc<Leaders>,
     of: PartitionRef,
     pub(super) id: TopicPartition,
-    /// That of the first description.
+    /// The generation of the first description.
     pub(super) generation: Generation,
-    /// The sender is dropped when the log is closed.
-    state: Mutex<(Arc<LogState>, Option<watch::Sender<PartitionOffsets>>)>,
+    current: Mutex<Current>,
     pub(super) offsets: watch::Receiver<PartitionOffsets>,
+}
+
+#[derive(Debug)]
+struct Current {
+    state: Arc<LogState>,
+    /// It is dropped when the log is closed.
+    offsets_sender: Option<watch::Sender<PartitionOffsets>>,
 }
 
 impl RoutedLogs {
@@ -66,8 +72,8 @@ impl RoutedLogs {
         let (sender, offsets) = watch::channel(offsets_of(state));
         let id = of.name();
         let generation = state.generation();
-        let state = Mutex::new((Arc::new(state.clone()), Some(sender)));
-        let log = Arc::new(RoutedLog { leaders: Arc::clone(leaders), of, id, generation, state, offsets });
+        let current = Mutex::new(Current { state: Arc::new(state.clone()), offsets_sender: Some(sender) });
+        let log = Arc::new(RoutedLog { leaders: Arc::clone(leaders), of, id, generation, current, offsets });
         tokio::spawn(Arc::clone(self).watch(Arc::clone(&log)));
         log
     }
@@ -95,7 +101,7 @@ impl RoutedLogs {
             // Under this lock no reader is added.
             let mut logs = self.0.lock();
             if !is_open || Arc::strong_count(&log) == 1 {
-                log.state.lock().1 = None;
+                log.current.lock().offsets_sender = None;
                 if logs.get(&log.of).is_some_and(|listed| listed.as_ptr() == Arc::as_ptr(&log)) {
                     logs.remove(&log.of);
                 }
@@ -107,21 +113,21 @@ impl RoutedLogs {
 
 impl RoutedLog {
     pub(super) fn state(&self) -> Arc<LogState> {
-        Arc::clone(&self.state.lock().0)
+        Arc::clone(&self.current.lock().state)
     }
 
     /// Takes a description. Returns whether the log is still open.
     fn update(&self, described: &LogState) -> bool {
-        let (state, sender) = &mut *self.state.lock();
-        match state.merge(described).zip(sender.as_ref()) {
+        let Current { state, offsets_sender } = &mut *self.current.lock();
+        match state.merge(described).zip(offsets_sender.as_ref()) {
             Some((merged, _)) if merged == **state => {}
             Some((merged, sender)) => {
                 *state = Arc::new(merged);
                 sender.send_replace(offsets_of(state));
             }
-            None => *sender = None,
+            None => *offsets_sender = None,
         }
-        sender.is_some()
+        offsets_sender.is_some()
     }
 
     /// An estimate of the bytes from `next` to the end, by the mean size of a record. It is never 0.

@@ -315,10 +315,10 @@ impl GroupCoordinator {
     pub(crate) fn take_over(
         &mut self,
         step: &mut Step,
-        ids: (&GroupId, &MemberId),
+        (group, member): (&GroupId, &MemberId),
         to: &GroupSubscription,
     ) -> Result<(), MemberError> {
-        self.change(ids.0, step, |change| change.take_over(ids.1, to))
+        self.change(group, step, |change| change.take_over(member, to))
     }
 
     /// Removes a member. Returns whether it was there.

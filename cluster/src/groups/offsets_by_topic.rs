@@ -9,10 +9,10 @@ use tidegate_types::{GroupId, LeaderEpoch, Offset, PartitionIndex, TopicName, To
 use super::cursor::CursorPosition;
 
 /// A group's position in a partition. Its JSON is an array.
-type Position = (PartitionIndex, Offset, Option<LeaderEpoch>);
+type WirePosition = (PartitionIndex, Offset, Option<LeaderEpoch>);
 
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct OffsetsByTopic(BTreeMap<TopicName, BTreeMap<GroupId, Vec<Position>>>);
+pub(crate) struct OffsetsByTopic(BTreeMap<TopicName, BTreeMap<GroupId, Vec<WirePosition>>>);
 
 impl OffsetsByTopic {
     /// Takes the form of cluster version 4.
@@ -58,7 +58,7 @@ impl OffsetsByTopic {
         topic: &TopicName,
     ) -> impl Iterator<Item = (&'a GroupId, impl Iterator<Item = (PartitionIndex, CursorPosition)> + use<'a>)> + use<'a>
     {
-        let position = |&(partition, next_offset, leader_epoch): &Position| {
+        let position = |&(partition, next_offset, leader_epoch): &WirePosition| {
             (partition, CursorPosition::new(next_offset, leader_epoch))
         };
         self.0.get(topic).into_iter().flatten().map(move |(group, positions)| (group, positions.iter().map(position)))

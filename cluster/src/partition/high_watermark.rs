@@ -12,7 +12,7 @@ use tidegate_types::topic_config::Durability;
 use tidegate_types::{LeaderEpoch, NodeId, Offset};
 use tokio::time::Instant;
 
-use super::replication::in_sync::{FollowerOffsets, InSync, LeaderMarks, Proposal, Review};
+use super::replication::in_sync::{FollowerOffsets, InSync, OwnOffsets, Proposal, Review};
 use super::role::{Assignment, FollowerReport, OnlineNode, RoleChange};
 use crate::peer::replication::LogEnds;
 
@@ -198,7 +198,7 @@ impl HighWatermark {
         self.followers.review(
             review,
             self.durability,
-            LeaderMarks { high_watermark, role_start: role_start.min(log_end), log_end, has_appends },
+            OwnOffsets { high_watermark, role_start: role_start.min(log_end), log_end, has_appends },
         )
     }
 
@@ -287,7 +287,8 @@ mod tests {
         replicated.begin(&assignment(RoleChange::Leading { epoch: LeaderEpoch::new(1) }, &[two, three]));
         replicated.advance(offset(9), offset(9));
         let mut after = |follower, ends| {
-            replicated.set_replica((follower, 1), FollowerReport { ends, log_start: 0, is_full: false });
+            let follower = OnlineNode { node: follower, online_since: 1 };
+            replicated.set_replica(follower, FollowerReport { ends, log_start: 0, is_full: false });
             replicated.get().get()
         };
         assert_eq!(

@@ -16,8 +16,13 @@ pub(super) enum Done {
     Repaired(Result<(), tidegate_storage::Error>),
 }
 
-/// The log as it comes back, what was done with it, and the result of the sync after that, if there was one.
-pub(super) type Returned = (Box<PartitionLog>, Done, Result<(), tidegate_storage::Error>);
+/// The log as it comes back from a disk thread.
+pub(super) struct Returned {
+    pub(super) log: Box<PartitionLog>,
+    pub(super) done: Done,
+    /// The result of the sync after the job, if there was one.
+    pub(super) synced: Result<(), tidegate_storage::Error>,
+}
 
 pub(super) enum LogSlot {
     Idle(Box<PartitionLog>),
@@ -37,7 +42,7 @@ impl LogSlot {
     ) -> Self {
         let (sender, returned) = oneshot::channel();
         // If the task has ended with its runtime, the log is closed here.
-        let send = move |log, done, synced| drop(sender.send((log, done, synced)));
+        let send = move |log, done, synced| drop(sender.send(Returned { log, done, synced }));
         match sync {
             Some(mode) => disk.write_and_sync(log, mode, job, send),
             None => disk.submit(move || {
@@ -51,7 +56,7 @@ impl LogSlot {
     /// Takes the idle log as if a disk thread had returned it after a sync.
     pub(super) fn take_synced(&mut self) -> Option<Returned> {
         let Self::Idle(log) = std::mem::replace(self, Self::Lost) else { return None };
-        Some((log, Done::Synced, Ok(())))
+        Some(Returned { log, done: Done::Synced, synced: Ok(()) })
     }
 
     /// Waits until the disk thread returns the log; `None` if the thread panicked.

@@ -269,7 +269,7 @@ impl LogTask {
 
     /// Takes the log back, and answers the appends and jobs that are done.
     fn finish_job(&mut self, done: Option<Returned>) {
-        let Some((mut log, done, synced)) = done else {
+        let Some(Returned { mut log, done, synced }) = done else {
             // The disk thread panicked. What it has written is not known.
             self.log = LogSlot::Lost;
             return;

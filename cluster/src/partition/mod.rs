@@ -86,8 +86,14 @@ pub(crate) struct Partition {
     tasks: DirectoryTasks,
     reporter: Reporter,
     continuity: Mutex<Continuity>,
-    /// The latest role, and the task that copies the leader's log if another node leads the partition.
-    follower: Mutex<Option<(RoleChange, Option<AbortOnDropHandle<()>>)>>,
+    latest_role: Mutex<Option<LatestRole>>,
+}
+
+#[derive(Debug)]
+struct LatestRole {
+    role: RoleChange,
+    /// Copies the leader's log, if another node leads the partition.
+    _follower: Option<AbortOnDropHandle<()>>,
 }
 
 /// The room for one append in a partition. Taking it in all partitions of a request before the first append is sent
@@ -150,7 +156,7 @@ impl Partition {
             tasks,
             reporter,
             continuity: Mutex::default(),
-            follower: Mutex::default(),
+            latest_role: Mutex::default(),
         });
         partition.follow(assignment);
         partition
@@ -280,7 +286,7 @@ impl Partition {
 
     /// Closes the log after all admitted appends are written. Returns its synced end. New appends are refused.
     pub(crate) async fn close(&self) -> Result<Offset, Error> {
-        *self.follower.lock() = None;
+        *self.latest_role.lock() = None;
         let (reply, closed) = oneshot::channel();
         self.mailbox.send(Message::Close(reply)).await.map_err(|_| Error::LeaderUnavailable)?;
         closed.await.map_err(|_| Error::LeaderUnavailable)?

@@ -114,8 +114,13 @@ pub(super) struct FollowerReport {
     pub(super) is_full: bool,
 }
 
-/// A node, and the index of the metadata entry that has put it online.
-pub(crate) type OnlineNode = (NodeId, u64);
+/// A node during one period in which it is online.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct OnlineNode {
+    pub(crate) node: NodeId,
+    /// The index of the metadata entry that has put it online.
+    pub(crate) online_since: u64,
+}
 
 #[cfg(test)]
 impl Assignment {

@@ -9,10 +9,16 @@ use tokio::time::Instant;
 
 use crate::metadata::command::PartitionId;
 
-/// For each partition with a follower that is behind: an end of the leader's log that it has not reached, and since
-/// when.
+/// The partitions with a follower that is behind.
 #[derive(Debug, Default)]
-pub(super) struct ReplicaLag(HashMap<PartitionId, (Offset, Instant)>);
+pub(super) struct ReplicaLag(HashMap<PartitionId, Unreached>);
+
+/// An end of the leader's log that a follower has not reached.
+#[derive(Debug, Clone, Copy)]
+struct Unreached {
+    end: Offset,
+    since: Instant,
+}
 
 impl ReplicaLag {
     /// Takes the log end of each leader and of its slowest follower. Returns the largest lag, in records and in time.
@@ -25,10 +31,10 @@ impl ReplicaLag {
         let before = std::mem::take(&mut self.0);
         for (id, leader, follower) in ends.filter(|(_, leader, follower)| follower < leader) {
             records = records.max(leader.since(follower));
-            self.0
-                .insert(id, before.get(&id).copied().filter(|(target, _)| follower < *target).unwrap_or((leader, now)));
+            let earlier = before.get(&id).copied().filter(|unreached| follower < unreached.end);
+            self.0.insert(id, earlier.unwrap_or(Unreached { end: leader, since: now }));
         }
-        (records, self.0.values().map(|(_, since)| now - *since).max().unwrap_or_default())
+        (records, self.0.values().map(|unreached| now - unreached.since).max().unwrap_or_default())
     }
 }
 

@@ -71,15 +71,16 @@ impl PartitionRegistry {
             }
 
             let store = Arc::clone(&self.store);
+            let (topic, _) = id;
             let partition = name.clone();
-            if let Err(error) = blocking(move || store.set_aside_damaged(&partition, id.0)).await {
+            if let Err(error) = blocking(move || store.set_aside_damaged(&partition, topic)).await {
                 tracing::warn!(partition = %name, %error, "the damaged replica was not set aside; the node will try again");
                 continue;
             }
             tracing::warn!(partition = %name, "the damaged replica is copied anew");
             metrics::counter!("tidegate_replicas_discarded_total").increment(1);
             self.has_damaged_files.store(true, Ordering::Relaxed);
-            self.faults.reporter(id.0, name).clear_all();
+            self.faults.reporter(topic, name).clear_all();
             self.closed_in.lock().remove(&id);
             self.reopen(id).await;
         }

@@ -16,7 +16,7 @@ use tokio::sync::{Mutex, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::session::Sessions;
+use super::session::FetchSessions;
 use crate::admission::Admission;
 use crate::config::BrokerConfig;
 use crate::error::Error;
@@ -91,7 +91,7 @@ pub(crate) struct PartitionRegistry {
     /// files loads the disk.
     pub(super) trims: Arc<Semaphore>,
     /// The sessions of the nodes that follow partitions of this node.
-    pub(super) sessions: Sessions,
+    pub(super) sessions: FetchSessions,
     /// The leader epoch in which each damaged replica was closed, until it is set aside.
     pub(super) closed_in: parking_lot::Mutex<BTreeMap<PartitionId, LeaderEpoch>>,
     /// The partitions whose logs have lost records before the start. `None` once the controller knows of them.
@@ -156,7 +156,7 @@ impl PartitionRegistry {
             unopened: AtomicUsize::new(0),
             planned: parking_lot::Mutex::default(),
             trims,
-            sessions: Sessions::default(),
+            sessions: FetchSessions::default(),
             closed_in: parking_lot::Mutex::default(),
             lost: parking_lot::Mutex::new(Some(Vec::new())),
             has_damaged_files: AtomicBool::new(true),

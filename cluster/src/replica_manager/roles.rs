@@ -48,15 +48,15 @@ impl RoleChanges {
         loop {
             self.changes.mark_unchanged();
             let current = self.registry.offsets_of(&self.topic);
-            if let Some(removed) = self.reported.keys().find(|key| !current.contains_key(key)).copied() {
-                self.reported.remove(&removed);
-                return (removed.1, RoleChange::Removed);
+            if let Some((topic, index)) = self.reported.keys().find(|key| !current.contains_key(key)).copied() {
+                self.reported.remove(&(topic, index));
+                return (index, RoleChange::Removed);
             }
             let is_new =
                 |(key, now): &(_, PartitionOffsets)| now.is_complete() && self.reported.get(key) != Some(&now.role);
-            if let Some((key, now)) = current.into_iter().find(is_new) {
-                self.reported.insert(key, now.role);
-                return (key.1, now.role);
+            if let Some(((topic, index), now)) = current.into_iter().find(is_new) {
+                self.reported.insert((topic, index), now.role);
+                return (index, now.role);
             }
             // An error is impossible: the sender belongs to the registry.
             let _ = self.changes.changed().await;

@@ -24,17 +24,25 @@ pub(super) struct Ready {
 
 #[derive(Debug, Default)]
 struct Calls {
-    /// The latest call for each partition, with the task that waits for its partition.
-    open: HashMap<PartitionId, (u64, AbortOnDropHandle<()>)>,
+    /// The latest call for each partition.
+    open: HashMap<PartitionId, OpenCall>,
     ready: VecDeque<Ready>,
     /// The number of exchanges so far.
     exchanges: u64,
 }
 
+#[derive(Debug)]
+struct OpenCall {
+    call: u64,
+    /// Waits for the partition.
+    _task: AbortOnDropHandle<()>,
+}
+
 /// One session. Dropping it ends its calls.
 #[derive(Debug)]
 pub(super) struct FetchSession {
-    follower: OnlineNode,
+    id: SessionId,
+    follower: NodeId,
     calls: Mutex<Calls>,
     /// Wakes up the exchange that waits.
     changes: watch::Sender<()>,
@@ -42,21 +50,17 @@ pub(super) struct FetchSession {
 
 /// The current session of each follower.
 #[derive(Debug, Default)]
-pub(super) struct Sessions(Mutex<BTreeMap<NodeId, (SessionId, Arc<FetchSession>)>>);
+pub(super) struct FetchSessions(Mutex<BTreeMap<NodeId, Arc<FetchSession>>>);
 
-impl Sessions {
+impl FetchSessions {
     /// Finds or begins a session; `None` if the follower has a later one.
     pub(super) fn get(&self, follower: NodeId, id: SessionId) -> Option<Arc<FetchSession>> {
         let mut sessions = self.0.lock();
-        if sessions.get(&follower).is_none_or(|(known, _)| *known < id) {
-            let session = FetchSession {
-                follower: (follower, id.online_since),
-                calls: Mutex::default(),
-                changes: watch::Sender::new(()),
-            };
-            sessions.insert(follower, (id, Arc::new(session)));
+        if sessions.get(&follower).is_none_or(|known| known.id < id) {
+            let session = FetchSession { id, follower, calls: Mutex::default(), changes: watch::Sender::new(()) };
+            sessions.insert(follower, Arc::new(session));
         }
-        sessions.get(&follower).filter(|(known, _)| *known == id).map(|(_, session)| Arc::clone(session))
+        sessions.get(&follower).filter(|known| known.id == id).cloned()
     }
 
     /// Ends all sessions.
@@ -69,11 +73,11 @@ impl FetchSession {
     /// Takes a call. `partition` is `None` if it is not open on this node.
     pub(super) fn add(self: &Arc<Self>, call: u64, request: ReplicaRequest, partition: Option<Arc<Partition>>) {
         let session = Arc::downgrade(self);
-        let follower = self.follower;
+        let follower = OnlineNode { node: self.follower, online_since: self.id.online_since };
         let mut calls = self.calls.lock();
         let open = calls.open.entry((request.topic, request.partition));
         // Exchanges can overtake each other.
-        if matches!(&open, std::collections::hash_map::Entry::Occupied(later) if later.get().0 > call) {
+        if matches!(&open, std::collections::hash_map::Entry::Occupied(later) if later.get().call > call) {
             return;
         }
         let task = tokio::spawn(async move {
@@ -86,7 +90,7 @@ impl FetchSession {
                 session.changes.send_replace(());
             }
         });
-        open.insert_entry((call, AbortOnDropHandle::new(task)));
+        open.insert_entry(OpenCall { call, _task: AbortOnDropHandle::new(task) });
     }
 
     /// Waits until a call is ready, until the next exchange arrives, or for [`EXCHANGE_WAIT_MAX`].
@@ -110,7 +114,7 @@ impl FetchSession {
         let mut calls = self.calls.lock();
         let ready = calls.ready.pop_front()?;
         let id = (ready.request.topic, ready.request.partition);
-        if calls.open.get(&id).is_some_and(|(call, _)| *call == ready.call) {
+        if calls.open.get(&id).is_some_and(|open| open.call == ready.call) {
             calls.open.remove(&id);
         }
         Some(ready)

@@ -110,8 +110,12 @@ fn after(until: Nanos, now: Nanos, amount: u64, rate: Option<NonZeroU64>) -> Nan
     until.max(now).saturating_add(rate.map_or(0, |rate| amount.saturating_mul(SECOND) / rate))
 }
 
-/// How long a request has to wait, and for which limit.
-type Refusal = (Duration, QuotaKind);
+/// How long a request has to wait, and for which limit. A longer wait is the greater refusal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Refusal {
+    pub(crate) retry_after: Duration,
+    pub(crate) quota: QuotaKind,
+}
 
 impl Meter {
     fn bytes_per_second(&self, direction: Direction) -> Option<NonZeroU64> {
@@ -147,11 +151,11 @@ fn count_request(meters: &[Arc<Meter>], now: Nanos, holds: bool, mut refusal: Op
         [(requests, QuotaKind::Requests), (used.bytes_in, QuotaKind::BytesIn), (used.bytes_out, QuotaKind::BytesOut)]
     {
         if until > allowed {
-            refusal = refusal.max(Some((Duration::from_nanos(until - allowed), quota)));
+            refusal = refusal.max(Some(Refusal { retry_after: Duration::from_nanos(until - allowed), quota }));
         }
     }
     if holds && meter.rate.in_flight.is_some_and(|max| used.in_flight >= max.get()) {
-        refusal = refusal.max(Some((Duration::from_nanos(BURST), QuotaKind::InFlight)));
+        refusal = refusal.max(Some(Refusal { retry_after: Duration::from_nanos(BURST), quota: QuotaKind::InFlight }));
     }
     count_request(later, now, holds, refusal)?;
 

@@ -78,10 +78,15 @@ impl KeyIndexes {
 pub(crate) struct KeyIndex {
     start: Offset,
     pub(crate) end: Offset,
-    /// The offset, and whether the record is a tombstone.
-    latest: HashMap<Box<[u8]>, (Offset, bool)>,
+    latest: HashMap<Box<[u8]>, LatestRecord>,
     memory: Permit,
     bytes_max: usize,
+}
+
+#[derive(Debug)]
+struct LatestRecord {
+    offset: Offset,
+    is_tombstone: bool,
 }
 
 impl KeyIndex {
@@ -100,7 +105,7 @@ impl KeyIndex {
             for record in batch.records()?.iter().filter(|_| !batch.header.is_control()) {
                 let record = record?;
                 let Some(key) = record.key.filter(|_| record.offset >= self.end) else { continue };
-                let entry = (record.offset, record.value.is_none());
+                let entry = LatestRecord { offset: record.offset, is_tombstone: record.value.is_none() };
                 if let Some(known) = self.latest.get_mut(key) {
                     *known = entry;
                 } else if self.memory.amount() < self.bytes_max && self.memory.grow(key.len() + ENTRY_BYTES).is_ok() {
@@ -131,8 +136,8 @@ impl KeyIndex {
         lists: &Admission,
     ) -> Result<LatestOffsets, Error> {
         let wanted =
-            self.latest.values().filter(|(offset, is_tombstone)| *offset >= from && (with_tombstones || !is_tombstone));
-        let mut offsets: Vec<_> = wanted.map(|(offset, _)| *offset).collect();
+            self.latest.values().filter(|record| record.offset >= from && (with_tombstones || !record.is_tombstone));
+        let mut offsets: Vec<_> = wanted.map(|record| record.offset).collect();
         offsets.sort_unstable();
         let end = offsets.get(LIST_OFFSETS_MAX).copied().unwrap_or(self.end);
         offsets.truncate(LIST_OFFSETS_MAX);

@@ -13,7 +13,7 @@ use super::context::FetchContext;
 use super::position::{OffsetReset, StartPosition, resolve};
 use crate::cursor::LogPosition;
 use crate::error::{Error, InvalidCursor};
-use crate::forward::{Log, Seen};
+use crate::forward::{Generation, Log, Seen};
 use crate::metadata::history::TopicHistory;
 use crate::metadata::image::Topic;
 use crate::metadata::version;
@@ -52,7 +52,8 @@ impl LogHandle {
         opened_after: Option<LeaderEpoch>,
         context: Arc<FetchContext>,
     ) -> Self {
-        let (epoch, repairs) = partition.generation().unwrap_or((partition.epoch(), u32::MAX));
+        let Generation { epoch, repairs } =
+            partition.generation().unwrap_or(Generation { epoch: partition.epoch(), repairs: u32::MAX });
         let index = partition.id().partition;
         let history = Arc::clone(&topic.history);
         let holes = history.holes(index, Offset::ZERO).len();
@@ -157,7 +158,8 @@ impl LogHandle {
     pub fn readable(&self) -> Result<Range<Offset>, Error> {
         let start = self.partition.log_start();
         let offsets = self.partition.offsets();
-        if self.partition.generation() != Some((self.version.epoch, self.version.repairs)) {
+        if self.partition.generation() != Some(Generation { epoch: self.version.epoch, repairs: self.version.repairs })
+        {
             return Err(self.explain(Error::LeaderUnavailable));
         }
         Ok(start..offsets.high_watermark)

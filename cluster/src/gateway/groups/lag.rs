@@ -18,11 +18,11 @@ use crate::subscription::{FetchLimits, Fetched, OffsetReset, StartPosition};
 pub(crate) const STATS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The next offsets of a group in the partitions of one topic.
-pub(crate) type Positions = Vec<(PartitionIndex, Offset)>;
+pub(crate) type NextOffsets = Vec<(PartitionIndex, Offset)>;
 
 /// The positions of groups in their topics, and the logs of those.
 pub(crate) struct GroupPositions {
-    pub(crate) positions: BTreeMap<(GroupId, TopicName), Positions>,
+    pub(crate) positions: BTreeMap<(GroupId, TopicName), NextOffsets>,
     pub(crate) logs: LogStates,
     /// Whether every coordinator has answered.
     pub(crate) is_complete: bool,

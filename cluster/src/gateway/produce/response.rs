@@ -1,4 +1,4 @@
-//! Where the records of a request are.
+//! Where the records of a request are, and which timestamps they have.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

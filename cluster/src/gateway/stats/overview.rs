@@ -13,7 +13,7 @@ use crate::error::Error;
 use crate::faults::Availability;
 use crate::forward::{LeaderWait, LogStates};
 use crate::gateway::Gateway;
-use crate::gateway::groups::lag::{GroupPositions, Positions, STATS_TIMEOUT};
+use crate::gateway::groups::lag::{GroupPositions, NextOffsets, STATS_TIMEOUT};
 use crate::groups::{GroupDescription, GroupSummary};
 use crate::metadata::image::Topic;
 use crate::rates::{GroupPace, GroupReading, GroupView, Rates, Readers, TopicReaders};
@@ -47,7 +47,7 @@ pub struct GroupOverview {
     /// The partitions that the lag lacks, because they are not available.
     pub unavailable_partitions: usize,
     /// For each topic, the positions that have a lag.
-    positions: BTreeMap<TopicName, Positions>,
+    positions: BTreeMap<TopicName, NextOffsets>,
 }
 
 impl GroupOverview {
@@ -219,7 +219,7 @@ impl Gateway {
 }
 
 /// Adds the available partitions to `sums`.
-fn add_positions(sums: &mut GroupReading, topic: &TopicName, positions: &Positions, logs: &LogStates) {
+fn add_positions(sums: &mut GroupReading, topic: &TopicName, positions: &NextOffsets, logs: &LogStates) {
     for &(partition, next) in positions {
         let Ok(log) = logs.of(topic, partition) else { continue };
         sums.add(next, log.high_watermark, log.unread(next));

@@ -69,6 +69,11 @@ impl<'a> Group<'a> {
         previous
     }
 
+    pub(super) fn rack(&self, member: Member) -> Option<&'a str> {
+        let (_, input) = self.members[member];
+        input.rack
+    }
+
     /// The assignments of all members, by member id.
     pub(super) fn assignments(&self, owners: &Owners) -> BTreeMap<&'a str, Assignment> {
         let mut assignments = vec![Assignment::new(); self.members.len()];

@@ -26,9 +26,27 @@ struct Levels<'a> {
     topic: &'a mut TopicShares,
     loads: &'a mut [usize],
     /// The first one is the best to get a partition of the topic.
-    receivers: BTreeSet<(usize, isize, usize, usize)>,
+    receivers: BTreeSet<Receiver>,
     /// The last one is the best to lose a partition of the topic.
-    givers: BTreeSet<(usize, Reverse<isize>, usize, Reverse<usize>)>,
+    givers: BTreeSet<Giver>,
+}
+
+/// The rank of a subscriber for getting a partition. The fields are compared in this order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Receiver {
+    load: usize,
+    moves: isize,
+    count: usize,
+    subscriber: usize,
+}
+
+/// The rank of a subscriber for losing a partition. The fields are compared in this order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Giver {
+    load: usize,
+    moves: Reverse<isize>,
+    count: usize,
+    subscriber: Reverse<usize>,
 }
 
 impl<'a> Levels<'a> {
@@ -43,10 +61,10 @@ impl<'a> Levels<'a> {
     /// with many partitions to those with at least two less. Returns whether anything changed.
     fn level(mut self) -> bool {
         let mut changed = false;
-        while let Some((lowest, _, _, to)) = self.receivers.first().copied() {
+        while let Some(Receiver { load: lowest, subscriber: to, .. }) = self.receivers.first().copied() {
             if self.topic.free == 0 {
-                let highest = self.givers.last().copied();
-                let Some((_, _, _, Reverse(from))) = highest.filter(|(load, ..)| *load >= lowest + 2) else { break };
+                let Some(highest) = self.givers.last().filter(|giver| giver.load >= lowest + 2) else { break };
+                let Reverse(from) = highest.subscriber;
                 self.leave(from);
                 self.topic.take(from);
                 self.loads[self.topic.shares[from].member] -= 1;
@@ -62,18 +80,26 @@ impl<'a> Levels<'a> {
     }
 
     fn enter(&mut self, subscriber: usize) {
-        let share = &self.topic.shares[subscriber];
-        let load = self.loads[share.member];
-        self.receivers.insert((load, share.moves_to_add(), share.count, subscriber));
-        if share.count > 0 {
-            self.givers.insert((load, Reverse(share.moves_to_remove()), share.count, Reverse(subscriber)));
+        let (receiver, giver) = self.ranks(subscriber);
+        self.receivers.insert(receiver);
+        if giver.count > 0 {
+            self.givers.insert(giver);
         }
     }
 
     fn leave(&mut self, subscriber: usize) {
+        let (receiver, giver) = self.ranks(subscriber);
+        self.receivers.remove(&receiver);
+        self.givers.remove(&giver);
+    }
+
+    fn ranks(&self, subscriber: usize) -> (Receiver, Giver) {
         let share = &self.topic.shares[subscriber];
         let load = self.loads[share.member];
-        self.receivers.remove(&(load, share.moves_to_add(), share.count, subscriber));
-        self.givers.remove(&(load, Reverse(share.moves_to_remove()), share.count, Reverse(subscriber)));
+        let count = share.count;
+        (
+            Receiver { load, moves: share.moves_to_add(), count, subscriber },
+            Giver { load, moves: Reverse(share.moves_to_remove()), count, subscriber: Reverse(subscriber) },
+        )
     }
 }

@@ -22,7 +22,7 @@ pub(super) fn place(
     }
     let mut owners = vec![None; previous.len()];
     let is_local = |partition: usize, member: Member| {
-        group.members[member].1.rack.is_some_and(|rack| racks(topic, partition).contains(&rack))
+        group.rack(member).is_some_and(|rack| racks(topic, partition).contains(&rack))
     };
     let mut kept: Vec<(usize, Member)> =
         previous.iter().enumerate().filter_map(|(partition, owner)| Some((partition, (*owner)?))).collect();
@@ -47,7 +47,7 @@ fn place_by_rack(group: &Group<'_>, topic: &Topic<'_>, owners: &mut [Option<Memb
     // For each rack, the members that miss partitions, and how many they miss together.
     let mut waiting = BTreeMap::<&str, (usize, Vec<Member>)>::new();
     for member in topic.subscribers.iter().rev().filter(|member| missing[**member] > 0) {
-        if let Some(rack) = group.members[*member].1.rack {
+        if let Some(rack) = group.rack(*member) {
             let (count, members) = waiting.entry(rack).or_default();
             *count += missing[*member];
             members.push(*member);

@@ -189,8 +189,8 @@ fn only_the_last_call_counts() {
     let calls = [simulation.call(0, presented, &[]).unwrap().call, simulation.call(0, presented, &[]).unwrap().call];
     let group = simulation.group.clone();
     let id = member(0);
-    let silences = [(calls[1], MemberTimeout::Processing), (calls[0], MemberTimeout::Session { wait: Duration::ZERO })];
-    for (call, timeout) in silences {
+    let timeouts = [(calls[1], MemberTimeout::Processing), (calls[0], MemberTimeout::Session { wait: Duration::ZERO })];
+    for (call, timeout) in timeouts {
         simulation.step(|coordinator, step| coordinator.end_call(step, &group, &id, call, timeout)).unwrap();
     }
     simulation.act(Act::Pass { seconds: 59 });

@@ -31,7 +31,7 @@ use crate::faults::FaultKind;
 use crate::metadata::evidence::LogTip;
 use crate::partition::mailbox::{Message, SyncedAppend};
 use crate::partition::role::{Assignment, ReplicaProgress, RoleChange};
-use crate::partition::{Partition, PartitionOffsets};
+use crate::partition::{LatestRole, Partition, PartitionOffsets};
 use crate::peer::replication::{KnownOffsets, LogEnds, ReplicaCall, ReplicaRequest, ReplicaResponse, Trouble};
 
 /// The first pause after a failed call.
@@ -73,8 +73,8 @@ impl Partition {
     /// Starts to copy the log of the assigned leader when the role has begun. The copying from an earlier leader goes
     /// on until then.
     pub(crate) fn follow(self: &Arc<Self>, assignment: &Assignment) {
-        let mut current = self.follower.lock();
-        if !current.as_ref().is_none_or(|(role, _)| assignment.role.is_later_than(*role)) {
+        let mut current = self.latest_role.lock();
+        if !current.as_ref().is_none_or(|latest| assignment.role.is_later_than(latest.role)) {
             return;
         }
         let follower = match assignment.role {
@@ -98,7 +98,7 @@ impl Partition {
                 }
             }))
         });
-        *current = Some((assignment.role, task));
+        *current = Some(LatestRole { role: assignment.role, _follower: task });
         self.reporter.clear(FaultKind::ReplicaDiverged);
     }
 }

@@ -46,7 +46,11 @@ pub(crate) struct Received {
     pub(crate) memory: OwnedSemaphorePermit,
 }
 
-type Call = (ReplicaRequest, oneshot::Sender<Received>);
+#[derive(Debug)]
+struct Call {
+    request: ReplicaRequest,
+    reply: oneshot::Sender<Received>,
+}
 
 /// The way to one leader.
 #[derive(Debug, Clone)]
@@ -56,7 +60,7 @@ impl Link {
     /// Makes a call. A fetch returns only when the leader has something to tell.
     pub(crate) async fn call(&self, request: ReplicaRequest) -> Result<Received, Interrupted> {
         let (reply, result) = oneshot::channel();
-        self.0.send((request, reply)).await.map_err(|_| Interrupted)?;
+        self.0.send(Call { request, reply }).await.map_err(|_| Interrupted)?;
         result.await.map_err(|_| Interrupted)
     }
 }
@@ -75,9 +79,15 @@ struct Shared {
 #[derive(Debug)]
 pub(crate) struct Links {
     shared: Shared,
-    links: Mutex<BTreeMap<NodeId, (Link, AbortOnDropHandle<()>)>>,
+    links: Mutex<BTreeMap<NodeId, OpenLink>>,
     /// When each throttled reassignment may copy again, by its id.
     throttled_until: Mutex<BTreeMap<u64, Instant>>,
+}
+
+#[derive(Debug)]
+struct OpenLink {
+    link: Link,
+    _task: AbortOnDropHandle<()>,
 }
 
 impl Links {
@@ -106,9 +116,10 @@ impl Links {
     pub(crate) fn to(&self, leader: NodeId) -> Link {
         let start = || {
             let (sender, calls) = mpsc::channel(EXCHANGE_CALLS_MAX);
-            (Link(sender), AbortOnDropHandle::new(tokio::spawn(self.shared.clone().run(leader, calls))))
+            let task = tokio::spawn(self.shared.clone().run(leader, calls));
+            OpenLink { link: Link(sender), _task: AbortOnDropHandle::new(task) }
         };
-        self.links.lock().entry(leader).or_insert_with(start).0.clone()
+        self.links.lock().entry(leader).or_insert_with(start).link.clone()
     }
 
     /// The pause after `bytes` of a partition were copied. There is one only while a throttled reassignment fills a new
@@ -172,12 +183,12 @@ impl Shared {
                 },
                 Some(response) = exchanges.next() => self.deliver(&response?, &mut waiting).await?,
             }
-            let number = |((request, reply), number): (Call, u64)| {
+            let number = |(Call { request, reply }, number): (Call, u64)| {
                 waiting.insert(number, reply);
                 (number, request)
             };
             let calls: Vec<_> =
-                new.into_iter().filter(|(_, reply)| !reply.is_closed()).zip(&mut numbers).map(number).collect();
+                new.into_iter().filter(|call| !call.reply.is_closed()).zip(&mut numbers).map(number).collect();
             if !calls.is_empty() || (exchanges.is_empty() && !waiting.is_empty()) {
                 let client = self.client(leader)?;
                 let body = json(&Exchange { session, calls });

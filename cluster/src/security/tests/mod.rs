@@ -14,7 +14,7 @@ use super::entry::AccountRecord;
 use super::identity::Subject;
 use super::password::Password;
 use super::principal::Principal;
-use super::quota::{Meters, admit, charge};
+use super::quota::{Meters, Refusal, admit, charge};
 use super::*;
 
 const OPERATIONS: [Operation; 5] =
@@ -303,7 +303,10 @@ fn meters_keep_their_rates() {
     let requests = |max| Rate { requests_per_second: NonZeroU64::new(max), ..Rate::default() };
     let chain = quota::Chain::from([meter("user", requests(100)), meter("token", requests(10))]);
     assert_eq!((0..=10_000).filter(|now| admit(&chain, ms(*now), false).is_ok()).count(), 110);
-    assert_eq!(admit(&chain, ms(10_000), false).unwrap_err(), (ms(100), QuotaKind::Requests));
+    assert_eq!(
+        admit(&chain, ms(10_000), false).unwrap_err(),
+        Refusal { retry_after: ms(100), quota: QuotaKind::Requests }
+    );
     assert_eq!((0..200).filter(|_| admit(&chain[..1].into(), ms(10_000), false).is_ok()).count(), 99);
 
     let bytes = quota::Chain::from([meter(
@@ -314,9 +317,12 @@ fn meters_keep_their_rates() {
         [Direction::Out, Direction::In].map(|direction| charge(&bytes, ms(0), direction, 5_000)),
         [ms(0), ms(4_000)]
     );
-    assert_eq!(admit(&bytes, ms(1_000), true).unwrap_err(), (ms(3_000), QuotaKind::BytesIn));
+    assert_eq!(
+        admit(&bytes, ms(1_000), true).unwrap_err(),
+        Refusal { retry_after: ms(3_000), quota: QuotaKind::BytesIn }
+    );
     let held = admit(&bytes, ms(4_000), true).unwrap();
-    assert_eq!(admit(&bytes, ms(4_000), true).unwrap_err().1, QuotaKind::InFlight);
+    assert_eq!(admit(&bytes, ms(4_000), true).unwrap_err().quota, QuotaKind::InFlight);
     drop(held);
     assert!(admit(&bytes, ms(4_000), true).is_ok());
 }

@@ -67,7 +67,7 @@ struct AppendCall {
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum AppendReply {
+enum AppendEntriesReply {
     Success,
     PartialSuccess { matching: Option<LogIdRecord> },
     Conflict,
@@ -86,19 +86,26 @@ struct SnapshotCall {
 
 /// The parts of a snapshot that have arrived. Only a complete snapshot is installed.
 #[derive(Debug, Default)]
-pub(super) struct SnapshotInbox(Mutex<Option<(VoteRecord, SnapshotRecord, Vec<u8>)>>);
+pub(super) struct SnapshotInbox(Mutex<Option<PartialSnapshot>>);
+
+#[derive(Debug)]
+struct PartialSnapshot {
+    vote: VoteRecord,
+    snapshot: SnapshotRecord,
+    data: Vec<u8>,
+}
 
 impl SnapshotInbox {
     /// Adds a part. Returns the data after the last one.
     fn add(&self, call: &SnapshotCall, part: &[u8]) -> Result<Option<Vec<u8>>, PeerError> {
         let mut inbox = self.0.lock();
         if call.position == 0 {
-            *inbox = Some((call.vote, call.snapshot.clone(), Vec::new()));
+            *inbox = Some(PartialSnapshot { vote: call.vote, snapshot: call.snapshot.clone(), data: Vec::new() });
         }
-        let is_next = |(vote, snapshot, data): &&mut (_, _, Vec<u8>)| {
-            (*vote, snapshot, data.len()) == (call.vote, &call.snapshot, call.position)
+        let is_next = |partial: &&mut PartialSnapshot| {
+            partial.vote == call.vote && partial.snapshot == call.snapshot && partial.data.len() == call.position
         };
-        let Some((.., data)) =
+        let Some(PartialSnapshot { data, .. }) =
             inbox.as_mut().filter(is_next).filter(|_| call.position + part.len() <= SNAPSHOT_BYTES_MAX)
         else {
             return Err(PeerError::Malformed(
@@ -106,7 +113,7 @@ impl SnapshotInbox {
             ));
         };
         data.extend_from_slice(part);
-        Ok(inbox.take_if(|_| call.is_last).map(|(.., data)| data))
+        Ok(inbox.take_if(|_| call.is_last).map(|complete| complete.data))
     }
 }
 
@@ -227,17 +234,17 @@ impl RaftNetwork<TypeConfig> for MemberClient {
         let sent_at = Instant::now();
         let reply =
             self.peer.call_json(Kind::RaftAppend, &call, option.hard_ttl()).await.map_err(|error| rpc_error(&error))?;
-        if !matches!(reply, AppendReply::HigherVote { .. }) {
+        if !matches!(reply, AppendEntriesReply::HigherVote { .. }) {
             self.contacts.note_accepted(self.peer.to.node_id.get(), sent_at);
         }
 
         Ok(match reply {
-            AppendReply::Success => AppendEntriesResponse::Success,
-            AppendReply::PartialSuccess { matching } => {
+            AppendEntriesReply::Success => AppendEntriesResponse::Success,
+            AppendEntriesReply::PartialSuccess { matching } => {
                 AppendEntriesResponse::PartialSuccess(matching.map(LogId::from))
             }
-            AppendReply::Conflict => AppendEntriesResponse::Conflict,
-            AppendReply::HigherVote { vote } => AppendEntriesResponse::HigherVote(vote.into()),
+            AppendEntriesReply::Conflict => AppendEntriesResponse::Conflict,
+            AppendEntriesReply::HigherVote { vote } => AppendEntriesResponse::HigherVote(vote.into()),
         })
     }
 
@@ -388,14 +395,14 @@ fn append_request(call: AppendCall) -> AppendEntriesRequest<TypeConfig> {
     }
 }
 
-fn append_reply(response: &AppendEntriesResponse<u64>) -> AppendReply {
+fn append_reply(response: &AppendEntriesResponse<u64>) -> AppendEntriesReply {
     match response {
-        AppendEntriesResponse::Success => AppendReply::Success,
+        AppendEntriesResponse::Success => AppendEntriesReply::Success,
         AppendEntriesResponse::PartialSuccess(matching) => {
-            AppendReply::PartialSuccess { matching: matching.map(LogIdRecord::from) }
+            AppendEntriesReply::PartialSuccess { matching: matching.map(LogIdRecord::from) }
         }
-        AppendEntriesResponse::Conflict => AppendReply::Conflict,
-        AppendEntriesResponse::HigherVote(vote) => AppendReply::HigherVote { vote: (*vote).into() },
+        AppendEntriesResponse::Conflict => AppendEntriesReply::Conflict,
+        AppendEntriesResponse::HigherVote(vote) => AppendEntriesReply::HigherVote { vote: (*vote).into() },
     }
 }
 

@@ -239,14 +239,14 @@ impl RaftQuorum {
 
     async fn lead_alone(&self) -> Result<(), QuorumError> {
         let mut leaders = self.leaders();
-        let patience = self.config.timings.start;
+        let start_timeout = self.config.timings.start;
         let leads = async { leaders.wait_for(|leader| *leader == Some(self.me.node_id)).await.is_ok() };
         let has_stopped = async { self.raft.wait(None).state(ServerState::Shutdown, "the store has failed").await };
         tokio::select! {
-            Ok(true) = tokio::time::timeout(patience, leads) => {}
-            _ = tokio::time::timeout(patience, has_stopped) => return Err(self.why_not_leading()),
+            Ok(true) = tokio::time::timeout(start_timeout, leads) => {}
+            _ = tokio::time::timeout(start_timeout, has_stopped) => return Err(self.why_not_leading()),
         }
-        tokio::time::timeout(patience, self.read_barrier()).await.map_err(|_| QuorumError::Timeout)??;
+        tokio::time::timeout(start_timeout, self.read_barrier()).await.map_err(|_| QuorumError::Timeout)??;
         Ok(())
     }
 

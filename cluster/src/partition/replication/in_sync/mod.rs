@@ -42,7 +42,7 @@ pub(crate) struct Proposal {
 
 /// The offsets of the leader's log.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct LeaderMarks {
+pub(crate) struct OwnOffsets {
     pub(crate) high_watermark: Offset,
     /// The end of the log when the epoch began.
     pub(crate) role_start: Offset,
@@ -63,12 +63,11 @@ pub(crate) struct FollowerOffsets {
 }
 
 #[derive(Debug, Clone, Copy, Default)]
-struct Follower {
+struct FollowerState {
     is_in_sync: bool,
     /// Whether a proposal adds it.
     is_joining: bool,
-    /// The ends of its log, and the metadata entry that had put its node online when it reported them.
-    reported: Option<(LogEnds, u64)>,
+    reported: Option<Reported>,
     /// Whether it has made no progress since it was proposed to leave. Its last report may still reach a high watermark
     /// that cannot move.
     is_stuck: bool,
@@ -80,9 +79,17 @@ struct Follower {
     behind: Option<((u64, Offset), Instant)>,
 }
 
-impl Follower {
+/// A follower's latest report.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Reported {
+    ends: LogEnds,
+    /// The metadata entry that had put its node online at that time.
+    online_since: u64,
+}
+
+impl FollowerState {
     fn end(&self, durability: Durability) -> Offset {
-        self.reported.map_or(Offset::ZERO, |(ends, _)| counted(ends, durability))
+        self.reported.map_or(Offset::ZERO, |reported| counted(reported.ends, durability))
     }
 }
 
@@ -96,7 +103,7 @@ fn counted(ends: LogEnds, durability: Durability) -> Offset {
 /// The followers of one leader in one epoch.
 #[derive(Debug, Default)]
 pub(crate) struct InSync {
-    followers: BTreeMap<NodeId, Follower>,
+    followers: BTreeMap<NodeId, FollowerState>,
     in_sync_min: usize,
     partition_epoch: u32,
     is_unconfirmed: bool,
@@ -114,7 +121,7 @@ impl InSync {
             let known = self.followers.get(node).copied().unwrap_or_default();
             (
                 *node,
-                Follower {
+                FollowerState {
                     is_in_sync: assignment.in_sync.contains(node),
                     is_joining: known.is_joining && self.has_proposed,
                     ..known
@@ -130,12 +137,13 @@ impl InSync {
     /// Takes the ends that a follower has reported. A node that is no replica changes nothing.
     pub(crate) fn report(
         &mut self,
-        (node, online_since): OnlineNode,
+        OnlineNode { node, online_since }: OnlineNode,
         FollowerReport { ends, log_start, is_full }: FollowerReport,
     ) {
         if let Some(follower) = self.followers.get_mut(&node) {
-            follower.is_stuck &= follower.reported == Some((ends, online_since)) && log_start <= follower.log_start;
-            follower.reported = Some((ends, online_since));
+            let reported = Some(Reported { ends, online_since });
+            follower.is_stuck &= follower.reported == reported && log_start <= follower.log_start;
+            follower.reported = reported;
             follower.log_start = log_start;
             follower.is_full = is_full;
         }
@@ -143,7 +151,9 @@ impl InSync {
 
     /// A follower that has reported nothing yet is taken to end at `role_start`.
     pub(crate) fn offsets(&self, durability: Durability, role_start: Offset) -> Option<FollowerOffsets> {
-        let end = |follower: &Follower| follower.reported.map_or(role_start, |(ends, _)| counted(ends, durability));
+        let end = |follower: &FollowerState| {
+            follower.reported.map_or(role_start, |reported| counted(reported.ends, durability))
+        };
         let log_start = self.electable().map(|(_, follower)| follower.log_start).min().unwrap_or(u64::MAX);
         Some(FollowerOffsets {
             slowest_end: self.followers.values().map(end).min()?,
@@ -158,7 +168,7 @@ impl InSync {
     }
 
     /// The followers that the controller may elect.
-    fn electable(&self) -> impl Iterator<Item = (&NodeId, &Follower)> {
+    fn electable(&self) -> impl Iterator<Item = (&NodeId, &FollowerState)> {
         self.followers.iter().filter(|(_, follower)| follower.is_in_sync || follower.is_joining)
     }
 
@@ -193,7 +203,7 @@ impl InSync {
         &mut self,
         review: Review<'_>,
         durability: Durability,
-        own: LeaderMarks,
+        own: OwnOffsets,
     ) -> (Option<Proposal>, Option<Instant>) {
         if self.followers.is_empty() || self.has_proposed {
             return (None, None);
@@ -223,7 +233,7 @@ impl InSync {
             let lags = deadline.is_some_and(|deadline| deadline <= now);
             let online = follower
                 .reported
-                .map(|(_, since)| since)
+                .map(|reported| reported.online_since)
                 .filter(|since| published.image.online_since(*node) == Some(*since));
             if lags || (follower.is_in_sync && follower.is_full && staying > self.in_sync_min) {
                 follower.is_stuck = lags;
@@ -234,7 +244,7 @@ impl InSync {
                 have_floor &= follower.reported.is_some() && end >= own.role_start;
             } else if let Some(since) = online.filter(|_| !follower.is_stuck && !follower.is_full && end >= complete) {
                 follower.is_joining = true;
-                proposal.joining.push((*node, since));
+                proposal.joining.push(OnlineNode { node: *node, online_since: since });
             }
         }
 
@@ -263,6 +273,7 @@ impl Proposals {
     /// `floor` is the tip of the log at [`Proposal::confirmed`].
     pub(crate) fn add(&self, partition: PartitionId, proposal: Proposal, floor: Option<LogTip>) {
         let Proposal { partition_epoch, leaving, joining, .. } = proposal;
+        let joining = joining.into_iter().map(|online| (online.node, online.online_since)).collect();
         let change = InSyncChange { partition, partition_epoch, leaving, joining, floor };
         self.waiting.lock().insert(partition, change);
         self.added.notify_one();

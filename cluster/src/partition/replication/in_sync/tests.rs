@@ -12,6 +12,10 @@ const THREE: NodeId = NodeId::new(3);
 /// The entry that has put both followers online.
 const SINCE: u64 = 7;
 
+fn online(node: NodeId) -> OnlineNode {
+    OnlineNode { node, online_since: SINCE }
+}
+
 fn ends(end: u64) -> LogEnds {
     LogEnds { log_end: Offset::new(end + 1).unwrap(), synced_end: Offset::new(end).unwrap() }
 }
@@ -52,7 +56,7 @@ fn review(
     };
     let image = MetadataImage { nodes: [TWO, THREE].map(|id| (id, node(id))).into(), ..MetadataImage::default() };
     let metadata = &watch::channel(VersionedImage { version: 9, image: Arc::new(image) }).1;
-    let own = LeaderMarks {
+    let own = OwnOffsets {
         has_appends: false,
         high_watermark: ends(complete).synced_end,
         role_start: Offset::ZERO,
@@ -76,8 +80,8 @@ fn replicated(followers: &InSync) -> Option<u64> {
 fn lagging_followers_leave() {
     let mut followers = leader_of(&[TWO, THREE]);
     assert_eq!(review(&mut followers, Instant::now, 0, 10), None);
-    followers.report((TWO, SINCE), with_room(ends(10), 0));
-    followers.report((THREE, SINCE), with_room(ends(9), 0));
+    followers.report(online(TWO), with_room(ends(10), 0));
+    followers.report(online(THREE), with_room(ends(9), 0));
     assert_eq!(review(&mut followers, much_later, 9, 20), Some((vec![THREE], vec![])));
     assert_eq!((review(&mut followers, much_later, 9, 20), replicated(&followers)), (None, Some(9)));
     followers.assign(&assignment(&[TWO], 1));
@@ -91,13 +95,13 @@ fn lagging_followers_leave() {
 #[test]
 fn followers_join_when_they_have_caught_up() {
     let mut followers = leader_of(&[TWO]);
-    followers.report((TWO, SINCE), with_room(ends(50), 0));
+    followers.report(online(TWO), with_room(ends(50), 0));
     for (since, end) in [(SINCE, 9), (SINCE - 1, 10)] {
-        followers.report((THREE, since), with_room(ends(end), 0));
+        followers.report(OnlineNode { node: THREE, online_since: since }, with_room(ends(end), 0));
         assert_eq!((review(&mut followers, Instant::now, 10, 50), replicated(&followers)), (None, Some(50)));
     }
-    followers.report((THREE, SINCE), with_room(ends(10), 0));
-    assert_eq!(review(&mut followers, Instant::now, 10, 50), Some((vec![], vec![(THREE, SINCE)])));
+    followers.report(online(THREE), with_room(ends(10), 0));
+    assert_eq!(review(&mut followers, Instant::now, 10, 50), Some((vec![], vec![online(THREE)])));
     followers.assign(&assignment(&[TWO], 0));
     assert_eq!(replicated(&followers), Some(10), "the controller may have added it");
     followers.assign(&assignment(&[TWO], 1));
@@ -109,12 +113,12 @@ fn followers_join_when_they_have_caught_up() {
 fn stuck_followers_stay_out() {
     let mut followers = leader_of(&[TWO]);
     followers.log_start = 4;
-    followers.report((TWO, SINCE), with_room(ends(10), 0));
+    followers.report(online(TWO), with_room(ends(10), 0));
     assert_eq!(review(&mut followers, Instant::now, 10, 10), None);
     assert_eq!(review(&mut followers, much_later, 10, 10), Some((vec![TWO], vec![])));
     followers.assign(&assignment(&[], 1));
-    followers.report((TWO, SINCE), with_room(ends(10), 0));
+    followers.report(online(TWO), with_room(ends(10), 0));
     assert_eq!(review(&mut followers, much_later, 10, 10), None);
-    followers.report((TWO, SINCE), with_room(ends(10), 4));
-    assert_eq!(review(&mut followers, much_later, 10, 10), Some((vec![], vec![(TWO, SINCE)])));
+    followers.report(online(TWO), with_room(ends(10), 4));
+    assert_eq!(review(&mut followers, much_later, 10, 10), Some((vec![], vec![online(TWO)])));
 }
