@@ -2,7 +2,8 @@
 //! group's member.
 //!
 //! ```text
-//!   kind (1 byte) │ flags (1 byte) │ for each partition: distance from the one before, next offset, leader epoch (LEB128) │ checksum (4)
+//!   kind (1 byte) │ flags (1 byte) │ partitions │ checksum (4)
+//!   each partition: distance from the one before, next offset, leader epoch (LEB128)
 //! ```
 //!
 //! With the flag [`HAS_FLOORS`], each partition also has the distance from its next offset up to its tombstone floor.
@@ -283,7 +284,8 @@ mod tests {
         /// Any bytes with a right checksum are refused, or have ascending partitions.
         #[test]
         fn forged_cursors_are_checked(fields: Vec<u8>) {
-            if let Ok(cursor) = TopicCursor::decode(&seal([vec![KIND, 0], fields].concat(), TOPIC.get().as_bytes()), TOPIC) {
+            let forged = seal([vec![KIND, 0], fields].concat(), TOPIC.get().as_bytes());
+            if let Ok(cursor) = TopicCursor::decode(&forged, TOPIC) {
                 prop_assert!(cursor.positions.is_sorted_by(|a, b| a.partition < b.partition));
             }
         }

@@ -3,27 +3,7 @@
 //!
 //! Protocols use the [`Gateway`] and nothing behind it.
 //!
-//! | module | subject |
-//! |---|---|
-//! | [`gateway`] | the entry for protocols: topics, producing, reading |
-//! | [`broker`] | the state of a running node |
-//! | [`security`] | accounts, and who may do what |
-//! | [`admission`] | how many bytes may be under way |
-//! | [`pools`] | the memory that callers share, and each caller's part of it |
-//! | [`metadata`] | topics, nodes and configs, replicated by Raft |
-//! | [`controller`] | joining a cluster, heartbeats, and the duties of the controller |
-//! | [`forward`] | calls to the leaders of partitions on other nodes |
-//! | [`groups`] | consumer groups |
-//! | [`replica_manager`] | the partitions of this node, and their maintenance |
-//! | [`idempotence`] | recognising repeated requests |
-//! | [`faults`] | the faults of partitions and of the disk |
-//! | [`partition`] | one partition: its task, its waiters, its progress |
-//! | [`peer`], [`broker::peer_service`] | node-to-node calls, behind a trait, and their answers |
-//! | [`subscription`] | reading on from a position, in one partition or many |
-//! | [`cursor`] | positions that clients keep |
-//! | [`rates`] | the last hour of rates and lag |
-//! | [`fetch_wait`] | how long a request waited for new records |
-//! | [`error`] | what can go wrong |
+//! The modules are layers, and each uses only lower ones. `docs/ARCHITECTURE.md` lists them in their order.
 
 pub mod admission;
 pub mod append;

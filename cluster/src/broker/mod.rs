@@ -20,7 +20,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use self::changes::Changes;
-use crate::Admission;
+use crate::admission::Admission;
 use crate::caller::{Caller, Context};
 use crate::config::BrokerConfig;
 use crate::controller::Controller;
@@ -366,7 +366,6 @@ impl Broker {
         }
     }
 
-    /// The first configs of the cluster come from the configuration of its first node.
     /// Stores this node's configs as those of the cluster, unless the cluster has had configs before.
     async fn seed_cluster_config(&self) -> Result<(), Error> {
         if self.metadata().image.config.is_some() {

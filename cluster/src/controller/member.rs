@@ -45,8 +45,9 @@ impl Controller {
             suspects.retain(|node| published.image.nodes.get(node).is_some_and(|node| node.state != NodeState::Fenced));
             let report = reports.borrow_and_update().clone();
             let heartbeat = Heartbeat { applied: published.version, suspects: suspects.into_iter().collect(), report };
+            let answer = timeout(config.session_timeout / 2, self.heartbeat(leader, &heartbeat));
             tokio::select! {
-                answered = timeout(config.session_timeout / 2, self.heartbeat(leader, &heartbeat)) => if answered == Ok(true) {
+                answered = answer => if answered == Ok(true) {
                     *self.answered_at.lock() = Some(Instant::now());
                     self.set_status(MemberStatus::Member);
                 },

@@ -167,7 +167,11 @@ mod tests {
         fn cursors_come_back(
             epoch in 0..i32::MAX,
             revocation in 0..i32::MAX,
-            positions in prop::collection::btree_map((0..3_u128, 0..10_000_u32), (0..(1_u64 << 53), prop::option::of(0..i32::MAX)), 0..20),
+            positions in prop::collection::btree_map(
+                (0..3_u128, 0..10_000_u32),
+                (0..(1_u64 << 53), prop::option::of(0..i32::MAX)),
+                0..20,
+            ),
         ) {
             let (group, member) = names();
             let positions = positions.into_iter().map(|((topic, partition), (offset, epoch))| {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   join, leave, topics change ─> new targets for all members, in a new epoch
-//!   a member calls ─> it gives up what is not in its target ─> it confirms ─> others get these partitions at their next call
+//!   a member calls ─> it gives up what is not in its target ─> it confirms ─> others get it at their next call
 //! ```
 //!
 //! A member that does not have to give up a partition never stops reading.
@@ -31,8 +31,8 @@ pub(crate) struct MemberEpoch {
 /// Changes a group, and collects the records of the changes.
 #[derive(Debug)]
 pub(crate) struct GroupChange<'g> {
-    pub(crate) group: &'g mut Group,
-    pub(crate) records: &'g mut Vec<GroupRecord>,
+    pub(super) group: &'g mut Group,
+    pub(super) records: &'g mut Vec<GroupRecord>,
 }
 
 impl GroupChange<'_> {

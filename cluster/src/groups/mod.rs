@@ -14,7 +14,7 @@
 //! | [`admin`] | looking at groups, and changing offsets from outside |
 //! | [`cursor`] | a member's positions, which the client keeps |
 //! | [`log_record`] | the records in the log |
-//! | [`calls`], [`member_state`] | the calls to a coordinator, from this node or another one |
+//! | [`calls`], [`member_state`], [`offsets_by_topic`] | the calls to a coordinator, from this node or another one |
 //! | [`machine`] | all of this as the state machine of a [coordinator](crate::coordinator) |
 
 mod admin;

@@ -45,7 +45,7 @@ pub struct GroupSubscription {
 
 impl GroupSubscription {
     /// About the memory of its member, in bytes.
-    pub(crate) fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         let texts = self.topics.iter().map(TopicName::as_str).chain(self.topic_regex.as_deref());
         MEMBER_BYTES + texts.map(|text| TEXT_BYTES + text.len()).sum::<usize>()
     }
@@ -130,7 +130,7 @@ pub(crate) enum AwaitedTopic {
 }
 
 impl AwaitedTopic {
-    pub(crate) fn text(&self) -> &str {
+    pub(super) fn text(&self) -> &str {
         match self {
             Self::Name(name) => name.as_str(),
             Self::Pattern(pattern) => pattern,
@@ -172,7 +172,7 @@ pub(crate) struct Group {
     /// The partitions that each member has.
     pub(super) ownerships: BTreeMap<MemberId, Ownership>,
     /// The committed offsets.
-    pub(crate) offsets: BTreeMap<(TopicName, PartitionIndex), CommittedOffset>,
+    pub(super) offsets: BTreeMap<(TopicName, PartitionIndex), CommittedOffset>,
     /// The topics that it awaits.
     pub(super) awaited: AwaitedTopics,
     /// The time of the last record.
@@ -246,7 +246,7 @@ impl Group {
     }
 
     /// About its memory, in bytes.
-    pub(crate) fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         if self.is_deleted() { 0 } else { GROUP_BYTES + self.entry_bytes }
     }
 

@@ -6,7 +6,7 @@
 //!
 //! | election | when | leader |
 //! |---|---|---|
-//! | offline | the leader is fenced or resigns, or there is none | the first in-sync replica; without any, the first eligible one |
+//! | offline | the leader is fenced or resigns, or there is none | the first in sync, else the first eligible replica |
 //! | shutdown | the leader stops or is drained | the first other replica that is in sync |
 //! | reassignment | a move has removed the leader | the first new replica |
 //! | preferred | on request, or at an interval | the first replica, if it is in sync |

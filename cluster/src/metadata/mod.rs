@@ -23,9 +23,6 @@
 //! | [`producers`] | assigned producer ids, and the names that are bound to them |
 //! | `secret` | the cluster's secret, and the ids that are derived with it |
 //! | `records`, `codec` | the stored form of the state |
-//! | `raft` | openraft's types, and their stored form |
-//! | `log_store`, `state_machine` | openraft's storage, with `storage::kv` |
-//! | `network` | openraft's calls to other nodes, with [`crate::peer`] |
 
 mod codec;
 pub mod command;

@@ -341,7 +341,9 @@ mod tests {
         /// The high watermark never decreases and never exceeds the log's end, whatever is written, synced and
         /// configured.
         #[test]
-        fn the_high_watermark_never_decreases(steps in proptest::collection::vec((0_u64..5, 0_u64..5, any::<bool>()), 0..50)) {
+        fn the_high_watermark_never_decreases(
+            steps in proptest::collection::vec((0_u64..5, 0_u64..5, any::<bool>()), 0..50),
+        ) {
             let mut high_watermark = alone(Durability::Fsync, Offset::ZERO);
             let mut end = 0;
             let mut synced = 0;

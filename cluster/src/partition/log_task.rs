@@ -4,7 +4,7 @@
 //!
 //! | an append is answered | on the disk by then |
 //! |---|---|
-//! | `acks=all`, `durability=fsync` | its records and all before them, in their segment or in the journal, and its directory entry |
+//! | `acks=all`, `durability=fsync` | all records up to its own, in segment or journal, and its directory entry |
 //! | `acks=leader`, or `durability=replicated` | nothing: the records are in the page cache |
 //!
 //! The first sync of a new segment at offset 0 also writes the manifest. If that write fails, the append is still

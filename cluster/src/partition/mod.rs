@@ -12,9 +12,9 @@
 //! |---|---|
 //! | [`log_task`], [`log_slot`], [`mailbox`] | the owner of the log, its jobs for disk threads, and its messages |
 //! | [`leader`], [`write_batch`] | what is written next, and when appends are answered |
-//! | [`role`], [`replication::hand_over`], [`replication::follower`], [`replication::server`] | leading or following, and copying the leader's log |
-//! | [`replication::in_sync`] | the followers that the leader waits for |
-//! | [`replication::kept_records`], [`replication::continuity`], [`damage`] | replicas that have to be copied again |
+//! | [`role`], [`replication`] | leading or following, and copying the leader's log |
+//! | [`damage`] | reads that find a damaged replica |
+//! | [`context`] | what the partitions of a node share |
 //! | [`high_watermark`], [`pending_acks`] | which records are safe, and the appends that wait for that |
 //! | [`trim`], [`compaction`], [`directory_tasks`] | removing old records and their files |
 //! | [`sync_pacing`] | how often the journal is synced |

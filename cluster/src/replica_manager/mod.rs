@@ -7,10 +7,10 @@
 //! | `startup` | opening all partitions when the node starts, closing them when it stops |
 //! | `checkpoints` | saving recovery points and high watermarks |
 //! | `journal` | syncing the segments whose records are in the journal |
-//! | [`roles`], `replication` | which node leads each partition, and the requests of followers |
+//! | [`roles`], `replication`, `session` | which node leads each partition, and the requests of followers |
 //! | `retention`, `compaction` | removing old records |
 //! | `reports`, `mending` | the ends of logs without a leader; damaged replicas |
-//! | `health` | faults and free disk space, for operators |
+//! | `health`, `lag` | faults, free disk space and the lag of followers, for operators |
 //! | `capacity` | the limit on the number of partitions |
 
 mod capacity;

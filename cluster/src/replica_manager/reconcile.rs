@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use futures_util::{StreamExt as _, stream};
+use tidegate_storage::{PartitionLog, RecoveryReport};
 use tidegate_types::{PartitionIndex, TopicPartition};
+use tokio::task::JoinHandle;
 
 use super::registry::{OpenTopic, OpenTopics, PartitionRegistry, Slot};
 use crate::error::Error;
@@ -129,28 +131,9 @@ impl PartitionRegistry {
         attempt: Attempt,
     ) -> Slot {
         let id = TopicPartition { topic: topic.name.clone(), partition: index };
-        let store = Arc::clone(&self.store);
-        let opened = Arc::clone(topic);
-        let path = id.clone();
-        let role = assignment.role;
-        let clock = Arc::clone(&self.context.clock);
-        let image = Arc::clone(&self.metadata.borrow().image);
-        let open = move || {
-            // A failed deletion has left the offsets of an earlier topic with this name.
-            if store.topic_of(&path).is_some_and(|owner| owner != opened.id && image.deleted_topics.contains(&owner)) {
-                store.forget(std::slice::from_ref(&path))?;
-            }
-            let (mut log, report) = store.open_log(&path, opened.id, &opened.config, clock.moment())?;
-            // Later epochs are saved with their first write. So a start needs no sync for each partition, and works on
-            // a full disk.
-            if let (RoleChange::Leading { epoch }, None) = (role, log.last_epoch()) {
-                log.begin_epoch(epoch)?;
-            }
-            Ok((log, report))
-        };
-        let result: Result<Result<_, tidegate_storage::Error>, _> = tokio::task::spawn_blocking(open).await;
+        let result = self.open_log(topic, id.clone(), assignment.role).await;
         let reporter = self.faults.reporter(topic.id, id.clone());
-        let has_other_leader = matches!(role, RoleChange::Following { leader: Some(_), .. });
+        let has_other_leader = matches!(assignment.role, RoleChange::Following { leader: Some(_), .. });
         match result {
             // Only a start tells the controller of a loss. Without another leader, the controller would count on this
             // log.
@@ -194,6 +177,33 @@ impl PartitionRegistry {
                 Slot::Failed(error)
             }
         }
+    }
+
+    /// Opens and recovers a log on a thread that may block.
+    fn open_log(
+        &self,
+        topic: &Arc<Topic>,
+        id: TopicPartition,
+        role: RoleChange,
+    ) -> JoinHandle<Result<(PartitionLog, RecoveryReport), tidegate_storage::Error>> {
+        let store = Arc::clone(&self.store);
+        let topic = Arc::clone(topic);
+        let clock = Arc::clone(&self.context.clock);
+        let image = Arc::clone(&self.metadata.borrow().image);
+        let open = move || {
+            // A failed deletion has left the offsets of an earlier topic with this name.
+            if store.topic_of(&id).is_some_and(|owner| owner != topic.id && image.deleted_topics.contains(&owner)) {
+                store.forget(std::slice::from_ref(&id))?;
+            }
+            let (mut log, report) = store.open_log(&id, topic.id, &topic.config, clock.moment())?;
+            // Later epochs are saved with their first write. So a start needs no sync for each partition, and works on
+            // a full disk.
+            if let (RoleChange::Leading { epoch }, None) = (role, log.last_epoch()) {
+                log.begin_epoch(epoch)?;
+            }
+            Ok((log, report))
+        };
+        tokio::task::spawn_blocking(open)
     }
 
     /// Repeatedly tries to open partitions that could not be opened: the cause may have passed, or an operator may have

@@ -14,7 +14,7 @@
 //! | [`revision`] | whether a change concerns existing callers |
 //! | [`identity`] | what a credential proves, and what that allows |
 //! | [`entry`] | the stored forms of accounts |
-//! | [`crate::caller`] | an identity on a connection |
+//! | [`principal`] | the names of callers |
 //! | [`quota`] | rates, and their meters |
 //! | [`audit`] | the queue of events for the audit topic |
 //! | [`outbox`] | the events that wait in the metadata |

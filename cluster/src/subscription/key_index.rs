@@ -161,7 +161,10 @@ mod tests {
         /// A reader that applies the latest records part by part has the state of one that applies all, however small
         /// an index is.
         #[test]
-        fn parts_give_the_same_state(log in prop::collection::vec((0..8_u8, any::<bool>()), 1..60), keys_max in 1..10_usize) {
+        fn parts_give_the_same_state(
+            log in prop::collection::vec((0..8_u8, any::<bool>()), 1..60),
+            keys_max in 1..10_usize,
+        ) {
             let timestamp = Timestamp::from_millis(0);
             let offset = |n: usize| Offset::new(n as u64).unwrap();
             let excerpt = Excerpt { base_offset: Offset::ZERO, base_timestamp: timestamp };
@@ -171,7 +174,8 @@ mod tests {
                 let key = Some(std::slice::from_ref(key));
                 let value = is_set.then_some(&b"v"[..]);
                 let headers = Headers::default();
-                excerpt.put_record(&mut encoded, &Record { offset: offset(n), timestamp, encoding: Encoding::Text, key, value, headers });
+                let record = Record { offset: offset(n), timestamp, encoding: Encoding::Text, key, value, headers };
+                excerpt.put_record(&mut encoded, &record);
             }
             excerpt.put_batch(&mut batch, &encoded, (0..log.len()).map(|n| (offset(n), timestamp)));
             let memory = Admission::new("test", usize::MAX);

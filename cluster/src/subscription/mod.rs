@@ -1,7 +1,7 @@
 //! Reading on from a position in one partition, or in thousands, with one task.
 //!
 //! ```text
-//!   a partition changes ─> check its position and the bytes that can be read ─> enough in all partitions ─> read them in turn
+//!   a partition changes ─> check its position and its readable bytes ─> enough in all partitions ─> read them in turn
 //! ```
 //!
 //! Only partitions that have changed, or were just read, are checked. So a new record costs the same with 1 partition
@@ -206,7 +206,9 @@ impl Subscription {
                 biased;
                 () = self.context.draining.cancelled() => {}
                 change = self.changes.next() => self.note(change)?,
-                () = self.context.standing.until_lost_is(true) => return Err(FetchError { partition: None, error: Error::Unconfirmed }),
+                () = self.context.standing.until_lost_is(true) => {
+                    return Err(FetchError { partition: None, error: Error::Unconfirmed });
+                }
                 () = sleep_until(deadline) => {}
             }
         }

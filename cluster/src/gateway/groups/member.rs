@@ -18,7 +18,7 @@ use crate::subscription::{Fetched, LogHandle};
 /// A member after a call.
 #[derive(Debug, Clone)]
 pub struct GroupMember {
-    pub(crate) presented: MemberEpoch,
+    pub(super) presented: MemberEpoch,
     /// Its partitions, and the offset of the next record in each.
     pub assignment: Vec<MemberPosition>,
     /// Partitions whose acknowledged offsets were not committed, or whose seek had no effect, because the member does
@@ -109,7 +109,7 @@ fn history_of(image: &MetadataImage, at: &TopicPartition) -> Arc<TopicHistory> {
 }
 
 impl MemberPosition {
-    pub(crate) fn key(&self) -> (TopicId, PartitionIndex) {
+    fn key(&self) -> (TopicId, PartitionIndex) {
         (self.topic_id, self.partition.partition)
     }
 
@@ -186,7 +186,7 @@ impl Gateway {
         GroupMember { presented: state.presented, assignment, rejected, gaps, subscription: state.subscription }
     }
 
-    pub(crate) fn names(&self, positions: &[Position]) -> Vec<TopicPartition> {
+    pub(super) fn names(&self, positions: &[Position]) -> Vec<TopicPartition> {
         let image = self.metadata().image;
         // Positions are in the order of their topics, so each topic is looked for once.
         let mut last: Option<&Arc<Topic>> = None;

@@ -386,7 +386,7 @@ fn positions(cursor: &GroupCursor) -> Vec<Position> {
 
 impl Gateway {
     /// The partition whose leader coordinates a group. The topic with the groups' state is created at the first use.
-    pub(crate) async fn coordinator(&self, group: &GroupId) -> Result<PartitionRef, Error> {
+    async fn coordinator(&self, group: &GroupId) -> Result<PartitionRef, Error> {
         if self.is_draining() {
             return Err(Error::Draining);
         }
@@ -395,7 +395,7 @@ impl Gateway {
     }
 
     /// The partitions of all coordinators.
-    pub(crate) fn coordinators(&self) -> Vec<PartitionRef> {
+    pub(super) fn coordinators(&self) -> Vec<PartitionRef> {
         let Ok(topic) = self.broker.topic(OFFSETS_TOPIC) else { return Vec::new() };
         (0..topic.partition_count()).map(|index| PartitionRef::new(&topic, PartitionIndex::new(index))).collect()
     }

@@ -43,15 +43,15 @@ pub struct ProduceOptions {
 #[derive(Debug, Clone, Copy)]
 pub struct KeyRouting {
     /// The number that the topic had when the key was looked for.
-    pub(crate) known: u32,
+    pub(super) known: u32,
     /// The number over which the records are spread.
-    pub(crate) used: u32,
+    pub(super) used: u32,
 }
 
 impl KeyRouting {
     /// The routing of a request; `None` if it needs none. One that has not looked for its key knows only the topic's
     /// first number.
-    pub(crate) fn of(topic: &Topic, options: &ProduceOptions) -> Option<Self> {
+    pub(super) fn of(topic: &Topic, options: &ProduceOptions) -> Option<Self> {
         let first = topic.growth.first().unwrap_or(topic.partition_count());
         options.routed_key().map(|_| options.routing.unwrap_or(Self { known: first, used: first }))
     }

@@ -149,7 +149,7 @@ pub struct RecordErrors {
 }
 
 impl RecordErrors {
-    pub(crate) fn push(&mut self, error: RecordError) {
+    pub(super) fn push(&mut self, error: RecordError) {
         self.count += 1;
         if self.listed.len() < ERRORS_MAX {
             self.listed.push(error);

@@ -10,8 +10,7 @@ use tidegate_types::{Assignor, GroupId, LeaderEpoch, MemberId, Offset, Partition
 use super::assignor::Assignment;
 pub(crate) use super::state::GroupRecord;
 use super::state::{AwaitedTopic, AwaitedTopics, CommittedOffset, GroupSubscription, Ownership};
-pub(crate) use crate::coordinator::wire::WireError;
-use crate::coordinator::wire::{Reader, Writer};
+use crate::coordinator::wire::{Reader, WireError, Writer};
 use crate::security::principal::Principal;
 
 /// Kafka's numbers of record types.

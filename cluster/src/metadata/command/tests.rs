@@ -6,13 +6,10 @@ pub(crate) fn one_of_each() -> Vec<(Command, &'static str)> {
     let node = NodeId::new;
     let id = TopicId::new(Uuid::from_u128(2));
     let text = |name: &str, value: &str| (name.to_owned(), value.to_owned());
+    let cluster_id = ClusterId::new(Uuid::from_u128(1));
     vec![
         (
-            Command::InitCluster {
-                cluster_id: ClusterId::new(Uuid::from_u128(1)),
-                secret: ClusterSecret::new([7; 32]),
-                version: 1,
-            },
+            Command::InitCluster { cluster_id, secret: ClusterSecret::new([7; 32]), version: 1 },
             r#"{"init_cluster":{"cluster_id":"00000000-0000-0000-0000-000000000001","secret":[7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7]}}"#,
         ),
         (

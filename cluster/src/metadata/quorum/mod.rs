@@ -1,4 +1,14 @@
 //! The trait [`MetadataQuorum`]: how a broker reads and changes the cluster's metadata. [`RaftQuorum`] implements it.
+//!
+//! | file | subject |
+//! |---|---|
+//! | `raft_quorum`, `raft_config`, `status` | the implementation, its configuration, its state and errors |
+//! | `raft` | openraft's types, and their stored form |
+//! | `log_store`, `state_machine` | openraft's storage, with `storage::kv` |
+//! | `network` | openraft's calls to other nodes, with [`crate::peer`] |
+//! | `elections`, `pre_votes`, `pulses`, `contacts`, `unelected` | when a leader is elected, and when it steps down |
+//! | `stamps` | recognising an older copy of a voter's store |
+//! | [`sole_voter`] | recovery after the majority is lost |
 
 mod contacts;
 mod elections;

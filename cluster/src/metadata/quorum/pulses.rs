@@ -42,7 +42,8 @@ pub(super) async fn send_pulses(raft: &Raft<TypeConfig>, network: &Network, timi
                 }
 
                 let recent = contacts.accepting(timings.heartbeat * 3 / 2);
-                let silent = metrics.membership_config.nodes().filter(|(id, _)| **id != metrics.id && !recent.contains(id));
+                let members = metrics.membership_config.nodes();
+                let silent = members.filter(|(id, _)| **id != metrics.id && !recent.contains(id));
                 for (id, member) in silent.filter(|(id, _)| called.insert(**id)) {
                     calls.push(pulse(network.client(*id, member), metrics.vote.into()));
                 }

@@ -79,14 +79,16 @@ impl MetadataState {
     }
 
     fn try_apply(&mut self, index: u64, command: &Command, changes: &mut Changes) -> Result<(), CommandRejection> {
+        use Command as Cmd;
+
         match command {
-            Command::InitCluster { cluster_id, secret, version } => {
+            Cmd::InitCluster { cluster_id, secret, version } => {
                 changes.add(self.init_cluster(*cluster_id, *secret, *version)?)
             }
-            Command::FinalizeVersion { version } => changes.add(self.finalize_version(*version)?),
-            Command::SeedClusterConfig { config } => changes.add(self.seed_cluster_config(config)?),
-            Command::AlterClusterConfig { set, unset } => self.reconfigure(set, unset, changes)?,
-            Command::RegisterNode { node_id, client_address, peer_address, rack, directory_id, process } => {
+            Cmd::FinalizeVersion { version } => changes.add(self.finalize_version(*version)?),
+            Cmd::SeedClusterConfig { config } => changes.add(self.seed_cluster_config(config)?),
+            Cmd::AlterClusterConfig { set, unset } => self.reconfigure(set, unset, changes)?,
+            Cmd::RegisterNode { node_id, client_address, peer_address, rack, directory_id, process } => {
                 let node = Node {
                     node_id: *node_id,
                     client_address: client_address.clone(),
@@ -101,64 +103,45 @@ impl MetadataState {
                 };
                 self.register_node(node, changes)?;
             }
-            Command::UnfenceNode { node_id, since, lost, failed } => {
+            Cmd::UnfenceNode { node_id, since, lost, failed } => {
                 self.unfence_node(index, (*node_id, *since), lost, failed, changes)?
             }
-            Command::FenceNode { node_id, since } => self.fence_node(index, *node_id, *since, changes)?,
-            Command::StopNode { node_id, broker_epoch } => self.stop_node(*node_id, *broker_epoch, changes)?,
-            Command::DrainNode { node_id, drained } => self.drain_node(*node_id, *drained, changes)?,
-            Command::UnregisterNode { node_id } => changes.add(self.unregister_node(*node_id)?),
-            Command::RecoverFrom { node_id } => self.recover_from(index, *node_id, changes),
-            Command::RaiseLeaderEpochs { leader, above } => {
-                changes.keys.extend(self.raise_leader_epochs(*leader, *above))
-            }
-            Command::CreateTopic {
-                id,
-                name,
-                created_at,
-                assignments,
-                replication_factor,
-                overrides,
-                saved_id,
-                owner,
-            } => {
+            Cmd::FenceNode { node_id, since } => self.fence_node(index, *node_id, *since, changes)?,
+            Cmd::StopNode { node_id, broker_epoch } => self.stop_node(*node_id, *broker_epoch, changes)?,
+            Cmd::DrainNode { node_id, drained } => self.drain_node(*node_id, *drained, changes)?,
+            Cmd::UnregisterNode { node_id } => changes.add(self.unregister_node(*node_id)?),
+            Cmd::RecoverFrom { node_id } => self.recover_from(index, *node_id, changes),
+            Cmd::RaiseLeaderEpochs { leader, above } => changes.keys.extend(self.raise_leader_epochs(*leader, *above)),
+            Cmd::CreateTopic { id, name, created_at, assignments, replication_factor, overrides, saved_id, owner } => {
                 let topic = self.new_topic(*id, name, *created_at, overrides);
-                let partitions = self.new_partitions(assignments, &topic.config)?;
-                changes.add(self.create_topic(Topic {
-                    partitions,
-                    replication_factor: *replication_factor,
-                    owner: owner.clone(),
-                    ..topic
-                })?);
-                if let Some(saved_id) = *saved_id {
-                    self.alter_history(*id, &HistoryChange::BeginRestore { saved_id })?;
-                }
+                let topic = Topic { replication_factor: *replication_factor, owner: owner.clone(), ..topic };
+                self.create_topic(topic, assignments, *saved_id, changes)?;
             }
-            Command::AlterHistory { id, change } => changes.add(self.alter_history(*id, change)?),
-            Command::AgeLeaderEpochs { now } => self.age_leader_epochs(*now, changes),
-            Command::AlterTopic { id, partition_count, added, added_at, set, unset } => {
+            Cmd::AlterHistory { id, change } => changes.add(self.alter_history(*id, change)?),
+            Cmd::AgeLeaderEpochs { now } => self.age_leader_epochs(*now, changes),
+            Cmd::AlterTopic { id, partition_count, added, added_at, set, unset } => {
                 self.alter_topic(*id, *partition_count, (added, *added_at), (set, unset))?;
                 self.settle_topic(*id, changes, |_, _, _| None);
                 changes.add(MetadataKey::Topic(*id));
             }
-            Command::DeleteTopic { id } => self.delete_topic(*id, changes)?,
-            Command::AlterInSync { changes: wanted } => self.alter_in_sync(wanted, changes),
-            Command::Resign { partitions } => self.resign(partitions, changes),
-            Command::ReportLogs { node_id, since, logs } => self.report_logs(*node_id, *since, logs, changes),
-            Command::DiscardReplicas { node_id, partitions } => self.discard_replicas(*node_id, partitions, changes),
-            Command::AcceptLoss { partitions } => self.accept_loss(partitions, changes),
-            Command::ElectLeaders { kind, partitions } => self.elect_leaders(*kind, partitions.as_deref(), changes),
-            Command::Reassign { moves, throttle } => self.reassign(index, moves, *throttle, changes)?,
-            Command::CancelReassignment { id } => self.cancel_reassignment(*id, changes)?,
-            Command::ClaimProducerIds { first, count } => changes.add(self.claim_producer_ids(*first, *count)?),
-            Command::BindProducer { name, producer_id, epoch } => {
+            Cmd::DeleteTopic { id } => self.delete_topic(*id, changes)?,
+            Cmd::AlterInSync { changes: wanted } => self.alter_in_sync(wanted, changes),
+            Cmd::Resign { partitions } => self.resign(partitions, changes),
+            Cmd::ReportLogs { node_id, since, logs } => self.report_logs(*node_id, *since, logs, changes),
+            Cmd::DiscardReplicas { node_id, partitions } => self.discard_replicas(*node_id, partitions, changes),
+            Cmd::AcceptLoss { partitions } => self.accept_loss(partitions, changes),
+            Cmd::ElectLeaders { kind, partitions } => self.elect_leaders(*kind, partitions.as_deref(), changes),
+            Cmd::Reassign { moves, throttle } => self.reassign(index, moves, *throttle, changes)?,
+            Cmd::CancelReassignment { id } => self.cancel_reassignment(*id, changes)?,
+            Cmd::ClaimProducerIds { first, count } => changes.add(self.claim_producer_ids(*first, *count)?),
+            Cmd::BindProducer { name, producer_id, epoch } => {
                 changes.add(self.bind_producer(name, *producer_id, *epoch)?)
             }
-            Command::UnbindProducers { owner } => self.unbind_producers(owner, changes),
-            Command::UnbindProducer { name, retired_epoch } => self.unbind_producer(name, *retired_epoch, changes)?,
-            Command::Accounts(change) => self.change_accounts(change, changes)?,
-            Command::AuditedAccounts { change, event } => self.change_audited(index, change, event, changes)?,
-            Command::AuditWritten { kind, through } => self.remove_written(*kind, *through, changes),
+            Cmd::UnbindProducers { owner } => self.unbind_producers(owner, changes),
+            Cmd::UnbindProducer { name, retired_epoch } => self.unbind_producer(name, *retired_epoch, changes)?,
+            Cmd::Accounts(change) => self.change_accounts(change, changes)?,
+            Cmd::AuditedAccounts { change, event } => self.change_audited(index, change, event, changes)?,
+            Cmd::AuditWritten { kind, through } => self.remove_written(*kind, *through, changes),
         }
         Ok(())
     }
@@ -274,14 +257,26 @@ impl MetadataState {
         }
     }
 
-    fn create_topic(&mut self, topic: Topic) -> Result<MetadataKey, CommandRejection> {
+    fn create_topic(
+        &mut self,
+        topic: Topic,
+        assignments: &[Vec<NodeId>],
+        saved_id: Option<TopicId>,
+        changes: &mut Changes,
+    ) -> Result<(), CommandRejection> {
+        let partitions = self.new_partitions(assignments, &topic.config)?;
         // The id is checked too, because a command that was sent twice must not create two topics.
         if self.image.topics.contains_key(&topic.name) || self.names.contains_key(&topic.id) {
             return Err(CommandRejection::TopicExists);
         }
-        let key = MetadataKey::Topic(topic.id);
-        self.put_topic(Arc::new(topic));
-        Ok(key)
+
+        let id = topic.id;
+        self.put_topic(Arc::new(Topic { partitions, ..topic }));
+        changes.add(MetadataKey::Topic(id));
+        if let Some(saved_id) = saved_id {
+            self.alter_history(id, &HistoryChange::BeginRestore { saved_id })?;
+        }
+        Ok(())
     }
 
     fn alter_topic(

@@ -153,7 +153,8 @@ proptest! {
     #[test]
     fn offsets_are_consecutive(sizes in proptest::collection::vec((1_usize..20, 0_usize..60_000), 1..60)) {
         let mut fixture = Fixture::new(TopicConfig::default());
-        let payload = |(count, bytes): &(usize, usize)| Payload::Records { set: records(*count, *bytes), producer: None };
+        let payload =
+            |(count, bytes): &(usize, usize)| Payload::Records { set: records(*count, *bytes), producer: None };
         let pending: Vec<_> = sizes.iter().map(|size| fixture.append(payload(size))).collect();
         fixture.write();
         let mut next = 0;

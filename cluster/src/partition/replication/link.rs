@@ -34,16 +34,16 @@ const RECEIVED_BYTES_MAX: u32 = 64 << 20;
 /// The session of a call has ended without its result.
 #[derive(Debug, thiserror::Error)]
 #[error("the session with the leader has ended")]
-pub(crate) struct Interrupted;
+pub(super) struct Interrupted;
 
 /// The result of a call.
 #[derive(Debug)]
-pub(crate) struct Received {
-    pub(crate) response: ReplicaResponse,
+pub(super) struct Received {
+    pub(super) response: ReplicaResponse,
     /// Stored batches.
-    pub(crate) batches: Bytes,
+    pub(super) batches: Bytes,
     /// Counts the batches towards the node's limit. Drop it when they are written.
-    pub(crate) memory: OwnedSemaphorePermit,
+    pub(super) memory: OwnedSemaphorePermit,
 }
 
 #[derive(Debug)]
@@ -54,11 +54,11 @@ struct Call {
 
 /// The way to one leader.
 #[derive(Debug, Clone)]
-pub(crate) struct Link(mpsc::Sender<Call>);
+pub(super) struct Link(mpsc::Sender<Call>);
 
 impl Link {
     /// Makes a call. A fetch returns only when the leader has something to tell.
-    pub(crate) async fn call(&self, request: ReplicaRequest) -> Result<Received, Interrupted> {
+    pub(super) async fn call(&self, request: ReplicaRequest) -> Result<Received, Interrupted> {
         let (reply, result) = oneshot::channel();
         self.0.send(Call { request, reply }).await.map_err(|_| Interrupted)?;
         result.await.map_err(|_| Interrupted)
@@ -113,7 +113,7 @@ impl Links {
     }
 
     /// The link to a leader.
-    pub(crate) fn to(&self, leader: NodeId) -> Link {
+    pub(super) fn to(&self, leader: NodeId) -> Link {
         let start = || {
             let (sender, calls) = mpsc::channel(EXCHANGE_CALLS_MAX);
             let task = tokio::spawn(self.shared.clone().run(leader, calls));
@@ -124,7 +124,7 @@ impl Links {
 
     /// The pause after `bytes` of a partition were copied. There is one only while a throttled reassignment fills a new
     /// replica.
-    pub(crate) fn throttle(&self, id: &TopicPartition, bytes: usize) -> impl Future<Output = ()> + use<> {
+    pub(super) fn throttle(&self, id: &TopicPartition, bytes: usize) -> impl Future<Output = ()> + use<> {
         let image = &self.shared.metadata.borrow().image;
         let me = self.shared.node.node_id;
         let state = image.topic(id.topic.as_str()).and_then(|topic| topic.partition(id.partition));

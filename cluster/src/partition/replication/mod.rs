@@ -1,4 +1,12 @@
 //! Copying a log from its leader to its followers, and passing the leadership on.
+//!
+//! | file | subject |
+//! |---|---|
+//! | [`follower`], [`link`] | copying the leader's log, in one session for each leader |
+//! | [`server`] | the leader's answers |
+//! | [`in_sync`] | the followers that the leader waits for |
+//! | [`hand_over`] | passing the leadership on |
+//! | [`kept_records`], [`continuity`] | replicas that have to be copied again |
 
 pub(super) mod continuity;
 pub(super) mod follower;

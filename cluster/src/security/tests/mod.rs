@@ -132,26 +132,32 @@ proptest! {
         let accounts = with_acls(acls.clone());
         let subject = subject(&accounts, None);
         let names = names();
-        for (name, operation) in names.iter().flat_map(|name| OPERATIONS[..4].iter().map(move |operation| (name, *operation))) {
+        let cases = names.iter().flat_map(|name| OPERATIONS[..4].iter().map(move |operation| (name, *operation)));
+        for (name, operation) in cases {
             let expected = model(&acls, operation, name);
             prop_assert_eq!(subject.operations(&accounts, Resource::topic(name)).has(operation), expected, "{} {:?}", name, operation);
-            prop_assert_eq!(subject.explain(&accounts, operation, Resource::topic(name)).verdict == Verdict::Allowed, expected);
+            let verdict = subject.explain(&accounts, operation, Resource::topic(name)).verdict;
+            prop_assert_eq!(verdict == Verdict::Allowed, expected);
         }
         for prefix in ["", "a", "ab", "bba"] {
-            let expected = names.iter().filter(|name| name.starts_with(prefix)).all(|name| model(&acls, Operation::Read, name));
+            let expected =
+                names.iter().filter(|name| name.starts_with(prefix)).all(|name| model(&acls, Operation::Read, name));
             prop_assert_eq!(subject.reads_all(&accounts, prefix), expected, "{}", prefix);
         }
         let mut listed: Vec<&Acl> = Vec::new();
         while let Some(next) = accounts.acls().list(None, listed.last().copied()).next() {
             listed.push(next);
         }
-        prop_assert_eq!((listed.len(), BTreeSet::from_iter(listed)), (accounts.acls().count(), BTreeSet::from_iter(&acls)));
+        prop_assert_eq!(listed.len(), accounts.acls().count());
+        prop_assert_eq!(BTreeSet::from_iter(listed), BTreeSet::from_iter(&acls));
     }
 
     /// A scope that is accepted as a subset allows nothing that its parent does not.
     #[test]
     fn subsets_allow_no_more(parent in any_scope(), child in any_scope()) {
-        let is_subset = names().iter().all(|name| parent.operations(Resource::topic(name)).covers(child.operations(Resource::topic(name))));
+        let is_subset = names()
+            .iter()
+            .all(|name| parent.operations(Resource::topic(name)).covers(child.operations(Resource::topic(name))));
         prop_assert!(parent.exceeded_by(&child).is_some() || is_subset);
         prop_assert_eq!(parent.exceeded_by(&parent), None);
     }
@@ -171,7 +177,8 @@ proptest! {
             prop_assert_eq!(&restored, &accounts);
             let present = stored.iter().filter(|(_, record)| record.is_some()).map(|(key, _)| key.clone());
             prop_assert_eq!(BTreeSet::from_iter(accounts.keys()), present.collect());
-            prop_assert!(accounts.tokens(None, None).filter_map(|token| token.parent).all(|parent| accounts.token(parent).is_some()));
+            let mut parents = accounts.tokens(None, None).filter_map(|token| token.parent);
+            prop_assert!(parents.all(|parent| accounts.token(parent).is_some()));
         }
     }
 }

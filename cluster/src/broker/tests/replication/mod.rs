@@ -102,24 +102,7 @@ async fn leadership_moves_under_load() {
             acknowledged.push(tokio::time::timeout(LONG, writer).await.expect("the writer is answered").unwrap());
         }
         for index in (0..PARTITIONS).map(PartitionIndex::new) {
-            let partitions = [0, 1].map(|node| cluster.partition(node, index));
-            let epoch = cluster.brokers[0].metadata().image.topic("t").unwrap().partition(index).unwrap().leader_epoch;
-            for partition in &partitions {
-                let has_role = partition.watch().wait_for(|now| now.role.epoch() == Some(epoch)).await.is_ok();
-                assert!(has_role, "the partition is open");
-            }
-            let leader = partitions
-                .iter()
-                .position(|partition| matches!(partition.offsets().role, RoleChange::Leading { .. }))
-                .unwrap();
-            // All records are then on both brokers, and the follower has no others.
-            let mut led = partitions[leader].watch();
-            let mut copied = partitions[1 - leader].watch();
-            let is_copied = async {
-                let end = led.wait_for(|now| now.high_watermark == now.log_end).await.unwrap().log_end;
-                copied.wait_for(|now| now.log_end == end).await.is_ok()
-            };
-            assert!(tokio::time::timeout(LONG, is_copied).await.expect("the follower copies the log"));
+            let leader = settled_leader(&cluster, index).await;
             let log = cluster.read(leader, index);
             assert_eq!(cluster.read(1 - leader, index), log, "seed {seed}");
             assert!(log.is_sorted_by_key(|(epoch, ..)| *epoch), "a leader has written after its epoch ended: {log:?}");
@@ -189,4 +172,25 @@ async fn a_leader_with_a_failed_log_resigns() {
     assert!(tokio::time::timeout(LONG, leads).await.expect("the other replica leads").is_ok());
     resigning.abort();
     cluster.stop().await;
+}
+
+/// Waits until both brokers have their latest role and all records. Returns the leader.
+async fn settled_leader(cluster: &Cluster, index: PartitionIndex) -> usize {
+    let partitions = [0, 1].map(|node| cluster.partition(node, index));
+    let epoch = cluster.brokers[0].metadata().image.topic("t").unwrap().partition(index).unwrap().leader_epoch;
+    for partition in &partitions {
+        let has_role = partition.watch().wait_for(|now| now.role.epoch() == Some(epoch)).await.is_ok();
+        assert!(has_role, "the partition is open");
+    }
+    let leader =
+        partitions.iter().position(|partition| matches!(partition.offsets().role, RoleChange::Leading { .. })).unwrap();
+    // All records are then on both brokers, and the follower has no others.
+    let mut led = partitions[leader].watch();
+    let mut copied = partitions[1 - leader].watch();
+    let is_copied = async {
+        let end = led.wait_for(|now| now.high_watermark == now.log_end).await.unwrap().log_end;
+        copied.wait_for(|now| now.log_end == end).await.is_ok()
+    };
+    assert!(tokio::time::timeout(LONG, is_copied).await.expect("the follower copies the log"));
+    leader
 }

@@ -197,7 +197,8 @@ proptest! {
     /// No leader lacks an acknowledged record. When all nodes have returned, the partition has a leader.
     #[test]
     fn one_lying_replica_loses_nothing(
-        replicas in proptest::sample::select(vec![vec![1, 2], vec![1, 2, 3], vec![1, 2, 3], vec![1, 2, 3, 4, 5]]).prop_shuffle(),
+        replicas in proptest::sample::select(vec![vec![1, 2], vec![1, 2, 3], vec![1, 2, 3], vec![1, 2, 3, 4, 5]])
+            .prop_shuffle(),
         events in proptest::collection::vec(event(), 0..300),
     ) {
         let mut world = World {

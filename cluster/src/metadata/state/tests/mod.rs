@@ -406,7 +406,10 @@ proptest! {
     /// The whole log, a snapshot with the rest of the log, and the records of all changes lead to the same state, and
     /// each command has the same result.
     #[test]
-    fn every_way_leads_to_the_same_state(commands in prop::collection::vec(any_command(), 0..60), cut: prop::sample::Index) {
+    fn every_way_leads_to_the_same_state(
+        commands in prop::collection::vec(any_command(), 0..60),
+        cut: prop::sample::Index,
+    ) {
         let cut = cut.index(commands.len() + 1);
         let mut straight = MetadataState::default();
         let mut resumed = MetadataState::default();

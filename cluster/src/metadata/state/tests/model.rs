@@ -149,15 +149,18 @@ proptest! {
     /// the same state, and so does a snapshot.
     #[test]
     fn the_controller_keeps_its_invariants(events in proptest::collection::vec(event(), 0..150)) {
-        let mut world = World { cluster: Cluster::with(&[1, 2, 3]), acknowledged: 0, has: BTreeMap::new(), sent: Vec::new() };
+        let mut world =
+            World { cluster: Cluster::with(&[1, 2, 3]), acknowledged: 0, has: BTreeMap::new(), sent: Vec::new() };
         let state = &world.cluster.state;
-        let mut stored: BTreeMap<_, _> = state.keys().into_iter().map(|key| (key.clone(), state.record(&key).unwrap())).collect();
+        let mut stored: BTreeMap<_, _> =
+            state.keys().into_iter().map(|key| (key.clone(), state.record(&key).unwrap())).collect();
         for event in &events {
             let before = world.cluster.partition().clone();
             let Some(command) = world.command(event) else { continue };
             world.cluster.index += 1;
             let applied = world.cluster.state.apply(world.cluster.index, &command);
-            stored.extend(applied.changed.into_iter().map(|key| (key.clone(), world.cluster.state.record(&key).unwrap())));
+            let state = &world.cluster.state;
+            stored.extend(applied.changed.into_iter().map(|key| (key.clone(), state.record(&key).unwrap())));
             world.cluster.effects = applied.effects;
             world.check(&before)?;
             // A node registers again if it finds the registration of an earlier process.

@@ -37,7 +37,10 @@ proptest! {
     /// racks, so are the replicas.
     #[test]
     fn replicas_are_spread(
-        racks in proptest::collection::vec(0..4_u8, 1..10), has_racks: bool, partitions in 1..60_usize, factor in 1..5_usize,
+        racks in proptest::collection::vec(0..4_u8, 1..10),
+        has_racks: bool,
+        partitions in 1..60_usize,
+        factor in 1..5_usize,
     ) {
         let racks: Vec<_> = racks.iter().map(|rack| has_racks.then(|| rack.to_string())).collect();
         let mut cluster = Cluster::in_racks(&racks);

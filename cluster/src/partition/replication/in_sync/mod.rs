@@ -75,8 +75,15 @@ struct FollowerState {
     is_full: bool,
     /// It has deleted the records before this offset.
     log_start: u64,
-    /// A start and an end of the leader's log that it has not both reached, and since when.
-    behind: Option<((u64, Offset), Instant)>,
+    behind: Option<Behind>,
+}
+
+/// A start and an end of the leader's log that a follower has not both reached.
+#[derive(Debug, Clone, Copy)]
+struct Behind {
+    log_start: u64,
+    log_end: Offset,
+    since: Instant,
 }
 
 /// A follower's latest report.
@@ -223,13 +230,13 @@ impl InSync {
         let mut have_floor = true;
         for (node, follower) in &mut self.followers {
             let end = follower.end(durability);
-            let lacks = |((log_start, log_end), _): &((u64, Offset), Instant)| {
-                follower.log_start < *log_start || end < *log_end
-            };
-            let behind = follower.behind.filter(lacks).or(Some(((self.log_start, own.log_end), now)).filter(lacks));
+            let lacks = |behind: &Behind| follower.log_start < behind.log_start || end < behind.log_end;
+            let present = Behind { log_start: self.log_start, log_end: own.log_end, since: now };
+            let behind = follower.behind.filter(lacks).or(Some(present).filter(lacks));
             follower.behind = behind.filter(|_| follower.is_in_sync);
 
-            let deadline = follower.behind.map(|(_, since)| since + published.image.controller_config.replica_lag_max);
+            let deadline =
+                follower.behind.map(|behind| behind.since + published.image.controller_config.replica_lag_max);
             let lags = deadline.is_some_and(|deadline| deadline <= now);
             let online = follower
                 .reported
