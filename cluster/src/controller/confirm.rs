@@ -225,7 +225,7 @@ impl Controller {
         }
         let nodes: BTreeSet<_> = self.confirmations().differing();
         (!nodes.is_empty())
-            .then(|| format!("{} had other metadata at the same version", crate::faults::name_nodes(&nodes)))
+            .then(|| format!("{} had other metadata at the same version", crate::metadata::name_nodes(&nodes)))
     }
 
     pub(super) fn confirmations(&self) -> parking_lot::MutexGuard<'_, Confirmations> {

@@ -14,7 +14,7 @@ use super::member_state::Position;
 use super::membership::MemberEpoch;
 use super::offsets_by_topic::OffsetsByTopic;
 use super::state::{CommittedOffset, Group, GroupSubscription, Ownership, partitions};
-use crate::error::{CommitError, MemberError};
+use crate::error::CommitError;
 use crate::security::principal::Principal;
 
 /// The state of a group.

@@ -93,7 +93,7 @@ pub(crate) struct Partition {
 struct LatestRole {
     role: RoleChange,
     /// Copies the leader's log, if another node leads the partition.
-    _follower: Option<AbortOnDropHandle<()>>,
+    follower: Option<AbortOnDropHandle<()>>,
 }
 
 /// The room for one append in a partition. Taking it in all partitions of a request before the first append is sent

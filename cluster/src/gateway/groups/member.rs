@@ -109,7 +109,7 @@ fn history_of(image: &MetadataImage, at: &TopicPartition) -> Arc<TopicHistory> {
 }
 
 impl MemberPosition {
-    fn key(&self) -> (TopicId, PartitionIndex) {
+    pub(super) fn key(&self) -> (TopicId, PartitionIndex) {
         (self.topic_id, self.partition.partition)
     }
 

@@ -85,7 +85,7 @@ impl Partition {
             }
             _ => None,
         };
-        let earlier = current.take().and_then(|(_, task)| task);
+        let earlier = current.take().and_then(|latest| latest.follower);
         let role = assignment.role;
         let mut offsets = self.watch();
         let task = (earlier.is_some() || follower.is_some()).then(|| {
@@ -98,7 +98,7 @@ impl Partition {
                 }
             }))
         });
-        *current = Some(LatestRole { role: assignment.role, _follower: task });
+        *current = Some(LatestRole { role, follower: task });
         self.reporter.clear(FaultKind::ReplicaDiverged);
     }
 }
