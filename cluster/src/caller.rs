@@ -44,21 +44,28 @@ struct State {
     identity: Arc<Identity>,
     /// It tells without a lock whether the metadata has changed since the last check. One request has several checks.
     metadata: watch::Receiver<VersionedImage>,
-    /// That of the accounts from which `standing` was derived.
+    /// The revision of the accounts from which `rights` was derived.
     revision: Revision,
     /// `None` if the credential was revoked.
-    standing: Option<Standing>,
+    rights: Option<Rights>,
 }
 
 /// What the accounts say about a valid credential.
 #[derive(Debug)]
-pub(crate) struct Standing {
+pub(crate) struct Rights {
     subject: Subject,
     /// The ACLs of the revision.
-    rights: Accounts,
+    acls: Accounts,
     meters: Chain,
     /// The last resource that was checked. One request checks its resource several times.
-    last: Option<(ResourceType, String, Operations)>,
+    last: Option<CheckedResource>,
+}
+
+#[derive(Debug)]
+struct CheckedResource {
+    resource_type: ResourceType,
+    name: String,
+    operations: Operations,
 }
 
 impl Caller {
@@ -72,7 +79,7 @@ impl Caller {
         let principal = identity.principal.clone();
         let is_trusted = identity.method == Method::None;
         let state =
-            Mutex::new(State { identity: Arc::new(identity), metadata, revision: Revision::default(), standing: None });
+            Mutex::new(State { identity: Arc::new(identity), metadata, revision: Revision::default(), rights: None });
         Self { principal, host: host.map(|host| host.to_canonical()), is_trusted, shares, state }
     }
 
@@ -88,14 +95,14 @@ impl Caller {
         state.metadata.mark_changed();
     }
 
-    /// Passes the standing of the caller to `then`.
+    /// Passes the rights of the caller to `then`.
     ///
     /// # Errors
     /// The credential has expired or was revoked.
-    pub(crate) fn with_standing<T>(
+    pub(crate) fn with_rights<T>(
         &self,
         context: Context<'_>,
-        then: impl FnOnce(&mut Standing) -> T,
+        then: impl FnOnce(&mut Rights) -> T,
     ) -> Result<T, CredentialFault> {
         let state = &mut *self.state.lock();
         if state.identity.expires_at.is_some_and(|end| end <= context.clock.wall()) {
@@ -104,23 +111,23 @@ impl Caller {
         if state.metadata.has_changed().unwrap_or(true) {
             state.refresh(self.host, context);
         }
-        state.standing.as_mut().map(then).ok_or(CredentialFault::Revoked)
+        state.rights.as_mut().map(then).ok_or(CredentialFault::Revoked)
     }
 }
 
 impl State {
-    /// Derives the standing again if the accounts have another revision.
+    /// Derives the rights again if the accounts have another revision.
     #[cold]
     fn refresh(&mut self, host: Option<IpAddr>, context: Context<'_>) {
         let accounts = Arc::clone(&self.metadata.borrow_and_update().image.accounts);
         if !self.revision.is(&accounts.revision) {
             self.revision = accounts.revision.clone();
-            self.standing = Standing::new(&self.identity, host, &accounts, context);
+            self.rights = Rights::new(&self.identity, host, &accounts, context);
         }
     }
 }
 
-impl Standing {
+impl Rights {
     fn new(identity: &Identity, host: Option<IpAddr>, accounts: &Accounts, context: Context<'_>) -> Option<Self> {
         let Context { super_users, meters, clock } = context;
         if !accounts.has_origin(&identity.principal, identity.token, identity.password) {
@@ -135,7 +142,7 @@ impl Standing {
         let mut rates: Vec<_> = limited.map(|token| (token.id().to_string(), token.rate)).collect();
         rates.extend(quota.map(|rate| (identity.principal.to_string(), rate)));
         let meters = rates.into_iter().rev().map(|(owner, rate)| meters.of(owner, rate, clock.monotonic())).collect();
-        Some(Self { subject, rights: accounts.only_acls(), meters, last: None })
+        Some(Self { subject, acls: accounts.only_acls(), meters, last: None })
     }
 
     pub(crate) fn is_super(&self) -> bool {
@@ -143,22 +150,23 @@ impl Standing {
     }
 
     pub(crate) fn may(&mut self, operation: Operation, resource: Resource<'_>) -> bool {
-        if let Some((resource_type, name, operations)) = &self.last
+        if let Some(CheckedResource { resource_type, name, operations }) = &self.last
             && (*resource_type, name.as_str()) == (resource.resource_type, resource.name)
         {
             return operations.has(operation);
         }
-        let operations = self.subject.operations(&self.rights, resource);
-        self.last = Some((resource.resource_type, resource.name.to_owned(), operations));
+        let operations = self.subject.operations(&self.acls, resource);
+        self.last =
+            Some(CheckedResource { resource_type: resource.resource_type, name: resource.name.to_owned(), operations });
         operations.has(operation)
     }
 
     pub(crate) fn reads_all(&self, prefix: &str) -> bool {
-        self.subject.reads_all(&self.rights, prefix)
+        self.subject.reads_all(&self.acls, prefix)
     }
 
     pub(crate) fn writes_any(&self) -> bool {
-        self.subject.writes_any(&self.rights)
+        self.subject.writes_any(&self.acls)
     }
 
     pub(crate) fn admit(&self, clock: &dyn Clock, holds: bool) -> Result<InFlight, AccessError> {
@@ -166,7 +174,7 @@ impl Standing {
             return Ok(InFlight::default());
         }
         quota::admit(&self.meters, clock.monotonic(), holds)
-            .map_err(|(retry_after, quota)| AccessError::QuotaExceeded { quota, retry_after })
+            .map_err(|quota::Refusal { retry_after, quota }| AccessError::QuotaExceeded { quota, retry_after })
     }
 
     pub(crate) fn hold(&self) -> InFlight {

@@ -2,7 +2,8 @@
 //! group's member.
 //!
 //! ```text
-//!   kind (1 byte) │ flags (1 byte) │ for each partition: distance from the one before, next offset, leader epoch (LEB128) │ checksum (4)
+//!   kind (1 byte) │ flags (1 byte) │ partitions │ checksum (4)
+//!   each partition: distance from the one before, next offset, leader epoch (LEB128)
 //! ```
 //!
 //! With the flag [`HAS_FLOORS`], each partition also has the distance from its next offset up to its tombstone floor.
@@ -10,6 +11,7 @@
 use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 use twox_hash::XxHash3_64;
 
+use crate::error::InvalidCursor;
 use crate::metadata::image::Topic;
 
 /// The first byte of a [`TopicCursor`]. That of a member's cursor is 1.
@@ -18,11 +20,6 @@ const IS_WHOLE: u8 = 1;
 const IS_IN_STATE: u8 = 2;
 const HAS_FLOORS: u8 = 4;
 const CHECKSUM_BYTES: usize = 4;
-
-/// The cursor was changed, or belongs to another reader.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the cursor was changed, or belongs to another member or topic")]
-pub struct InvalidCursor;
 
 /// How far a reader is in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -287,7 +284,8 @@ mod tests {
         /// Any bytes with a right checksum are refused, or have ascending partitions.
         #[test]
         fn forged_cursors_are_checked(fields: Vec<u8>) {
-            if let Ok(cursor) = TopicCursor::decode(&seal([vec![KIND, 0], fields].concat(), TOPIC.get().as_bytes()), TOPIC) {
+            let forged = seal([vec![KIND, 0], fields].concat(), TOPIC.get().as_bytes());
+            if let Ok(cursor) = TopicCursor::decode(&forged, TOPIC) {
                 prop_assert!(cursor.positions.is_sorted_by(|a, b| a.partition < b.partition));
             }
         }

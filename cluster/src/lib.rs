@@ -3,27 +3,7 @@
 //!
 //! Protocols use the [`Gateway`] and nothing behind it.
 //!
-//! | module | subject |
-//! |---|---|
-//! | [`gateway`] | the entry for protocols: topics, producing, reading |
-//! | [`broker`] | the state of a running node |
-//! | [`security`] | accounts, and who may do what |
-//! | [`admission`] | how many bytes may be under way |
-//! | [`pools`] | the memory that callers share, and each caller's part of it |
-//! | [`metadata`] | topics, nodes and configs, replicated by Raft |
-//! | [`controller`] | joining a cluster, heartbeats, and the duties of the controller |
-//! | [`forward`] | calls to the leaders of partitions on other nodes |
-//! | [`groups`] | consumer groups |
-//! | [`replica_manager`] | the partitions of this node, and their maintenance |
-//! | [`idempotence`] | recognising repeated requests |
-//! | [`faults`] | the faults of partitions and of the disk |
-//! | [`partition`] | one partition: its task, its waiters, its progress |
-//! | [`peer`], [`broker::peer_service`] | node-to-node calls, behind a trait, and their answers |
-//! | [`subscription`] | reading on from a position, in one partition or many |
-//! | [`cursor`] | positions that clients keep |
-//! | [`rates`] | the last hour of rates and lag |
-//! | [`fetch_wait`] | how long a request waited for new records |
-//! | [`error`] | what can go wrong |
+//! The modules are layers, and each uses only lower ones. `docs/ARCHITECTURE.md` lists them in their order.
 
 pub mod admission;
 pub mod append;
@@ -31,6 +11,7 @@ pub mod broker;
 pub mod caller;
 pub mod config;
 pub mod controller;
+mod coordinator;
 pub mod cursor;
 pub mod error;
 pub mod faults;
@@ -49,7 +30,7 @@ mod reports;
 pub mod security;
 mod share;
 mod standing;
-mod stored;
+pub mod stored;
 pub mod subscription;
 
 pub use admission::{Admission, Permit};
@@ -59,26 +40,21 @@ pub use config::{
     BrokerConfig, CHECKPOINT_INTERVAL, COMPACTION_BACKOFF, COMPACTION_MEMORY, IDEMPOTENCY_MEMORY, MENDING_BACKOFF,
     PRODUCER_EXPIRATION, RETENTION_CHECK_INTERVAL,
 };
-pub use cursor::{Gap, GapReason, InvalidCursor, LogPosition, ResumedCursor, TopicCursor};
-pub use error::Error;
+pub use cursor::{Gap, GapReason, LogPosition, ResumedCursor, TopicCursor};
+pub use error::{CommitError, Error, InvalidCursor, MemberError};
 pub use faults::{Availability as PartitionAvailability, FAULTS_SHOWN, Fault, FaultKind, Health};
-pub use gateway::{BoundName, MoveGoal, ProposedMove, Usage};
 pub use gateway::{
-    ClusterDescription, EnsureOutcome, FetchRequest, Gateway, GroupLag, GroupMember, GroupOverview, GroupPoll,
-    GroupStart, GroupStats, KeyRouting, MemberPosition, NewRecord, NewTopic, NodeDescription, NodeOverview,
-    NodeStanding, OffsetChange, PartialWrite, PartitionDescription, PartitionLag, PartitionResult, PartitionStats,
-    PendingProduce, Produce, ProduceError, ProduceOptions, ProduceResponse, RecordError, RecordErrors, RecordField,
-    RecordPlacement, RecordRule, RequestIdentity, ResetTarget, RetryBy, TopicChange, TopicDescription, TopicOverview,
-    TopicStats, Work,
+    BoundName, ClusterDescription, ElectionOutcome, EnsureOutcome, FetchRequest, Gateway, GroupLag, GroupMember,
+    GroupOverview, GroupPoll, GroupStart, GroupStats, KeyRouting, MemberPosition, MoveGoal, NewMove, NewRecord,
+    NewToken, NewTopic, NodeDescription, NodeOverview, NodeStanding, OffsetChange, PartialWrite, PartitionDescription,
+    PartitionElection, PartitionLag, PartitionName, PartitionResult, PartitionStats, PendingProduce, Produce,
+    ProduceError, ProduceOptions, ProduceResponse, ProposedMove, QuorumDescription, ReassignmentDescription,
+    RecordError, RecordErrors, RecordField, RecordPlacement, RecordRule, RequestIdentity, ResetTarget, RetryBy,
+    ReusableTicket, TopicChange, TopicDescription, TopicOverview, TopicStats, Usage, Work,
 };
-pub use gateway::{
-    ElectionOutcome, NewMove, NewToken, PartitionElection, PartitionName, QuorumDescription, ReassignmentDescription,
-    ReusableTicket,
-};
-pub use groups::assignor::Assignor;
 pub use groups::{
-    CommitError, CommittedOffset, GroupCursor, GroupDescription, GroupState, GroupSubscription, GroupSummary,
-    MemberDescription, MemberError, OffsetCommit,
+    CommittedOffset, GroupCursor, GroupDescription, GroupState, GroupSubscription, GroupSummary, MemberDescription,
+    OffsetCommit,
 };
 pub use idempotence::ProducerIdentity;
 pub use metadata::image::{Growth, MetadataImage, Node, NodeState, PartitionState, Roles, Topic, VersionedImage};
@@ -87,8 +63,10 @@ pub use pools::Pool;
 pub use rates::{GroupPace, Rates, SAMPLE_INTERVAL, TopicReaders};
 pub use replica_manager::RoleChanges;
 pub use security::principal::Principal;
+pub use stored::FileRanges;
 pub use subscription::{
-    FetchError, FetchLimits, Fetched, FileRanges, LatestOffsets, LogChanges, LogHandle, LogVersion, OffsetAnswer,
-    OffsetQuery, OffsetReset, ReadBound, StartPosition, Subscription,
+    FetchError, FetchLimits, Fetched, LatestOffsets, LogChanges, LogHandle, LogVersion, OffsetAnswer, OffsetQuery,
+    OffsetReset, ReadBound, StartPosition, Subscription,
 };
 pub use tidegate_storage::FileRange;
+pub use tidegate_types::Assignor;

@@ -54,7 +54,7 @@ mod varint;
 pub use batch::{BatchBuilder, BatchError, BatchHeader, RecordBatch, SequencedBatch, StoredBatch, StoredBatches};
 pub use compression::Codec;
 pub use error_code::{ErrorCode, SideEffects};
-pub use group::{GroupId, MemberId};
+pub use group::{Assignor, GroupId, MemberId};
 pub use id::{ClusterId, NodeId, PartitionIndex, TopicId, TopicPartition};
 pub use limits::Limits;
 pub use name::TopicName;

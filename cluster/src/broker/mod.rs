@@ -1,7 +1,6 @@
 //! The [`Broker`]: the state of a running node, and the start and stop of its parts.
 
 mod changes;
-mod cluster_config;
 mod compaction;
 mod health;
 pub mod peer_service;
@@ -16,24 +15,24 @@ use std::thread;
 use futures_util::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
 use tidegate_storage::{PreviousShutdown, Store};
-use tidegate_types::{Clock, PartitionIndex, Timestamp, TopicName};
+use tidegate_types::{Clock, Timestamp, TopicName};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use self::changes::Changes;
-use crate::Admission;
+use crate::admission::Admission;
 use crate::caller::{Caller, Context};
 use crate::config::BrokerConfig;
 use crate::controller::Controller;
+use crate::coordinator::Coordinators;
 use crate::error::Error;
-use crate::forward::{AppendQueues, Leaders, Logs, PartitionRef, reply};
-use crate::groups::{GroupCall, GroupReply, Groups};
+use crate::forward::{AppendQueues, Leaders, Logs};
+use crate::groups::GroupCoordinator;
 use crate::idempotence::ProducerIds;
 use crate::metadata::command::{Command, CommandRejection, CommandResult};
 use crate::metadata::image::{NodeProcess, Topic, VersionedImage};
 use crate::metadata::quorum::MetadataQuorum;
 use crate::metadata::version::Versions;
-use crate::partition::Partition;
 use crate::peer::Transport;
 use crate::peer::body::PeerBody;
 use crate::peer::message::{Kind, PeerRequest, PeerResponse};
@@ -91,7 +90,7 @@ struct Inner {
     leaders: Arc<Leaders>,
     logs: Logs,
     appends: Arc<AppendQueues>,
-    groups: Groups,
+    groups: Arc<Coordinators<GroupCoordinator>>,
     key_indexes: KeyIndexes,
     rates: Mutex<RateHistory>,
     changes: Changes,
@@ -138,10 +137,10 @@ impl Broker {
             metadata: metadata.clone(),
         });
         let inner = Inner {
-            logs: Logs::new(Arc::clone(&leaders)),
+            logs: Logs::new(Arc::clone(&leaders), Arc::clone(&quorum)),
             appends: AppendQueues::new(Arc::clone(&leaders), &config.limits),
             leaders,
-            groups: Groups::start(&partitions, &fetch_context, &config.limits)?,
+            groups: Coordinators::start(&partitions, &fetch_context, &config.limits)?,
             key_indexes: KeyIndexes::default(),
             rates: Mutex::default(),
             changes: Changes::default(),
@@ -267,7 +266,7 @@ impl Broker {
     }
 
     /// The partitions of this node.
-    pub(crate) fn partitions(&self) -> &PartitionRegistry {
+    pub(crate) fn partitions(&self) -> &Arc<PartitionRegistry> {
         &self.inner.partitions
     }
 
@@ -284,21 +283,10 @@ impl Broker {
     /// Answers a call that another node makes for a client. It is never passed on.
     pub(crate) async fn answer_for_client(&self, request: &PeerRequest) -> PeerResponse {
         let result = match request.kind {
-            Kind::Group => match self.leaders().receive(request).await {
-                Ok(((of, call), _)) => Ok(reply(self.coordinate(&of, call).await)),
-                Err(error) => Err(error),
-            },
+            Kind::Group => self.groups().answer_peer(request).await,
             _ => self.leaders().answer(request).await,
         };
         PeerResponse { from: self.partitions().links().node(), result }
-    }
-
-    /// Has the coordinator of a partition of `__consumer_offsets` answer a call, if it is on this node.
-    pub(crate) async fn coordinate(&self, of: &PartitionRef, call: GroupCall) -> Result<GroupReply, Error> {
-        if self.is_draining() || !self.leaders().is_me(self.leaders().of(of)?.0) {
-            return Err(Error::LeaderUnavailable);
-        }
-        self.groups().coordinator(of.partition).await?.answer(call).await
     }
 
     /// The way to the leaders of all partitions.
@@ -316,8 +304,8 @@ impl Broker {
         &self.inner.appends
     }
 
-    /// The coordinators of consumer groups on this node.
-    pub(crate) fn groups(&self) -> &Groups {
+    /// The coordinators of consumer groups.
+    pub(crate) fn groups(&self) -> &Arc<Coordinators<GroupCoordinator>> {
         &self.inner.groups
     }
 
@@ -369,32 +357,24 @@ impl Broker {
         &self.inner.pools
     }
 
-    /// Finds an open partition that this node leads.
-    ///
-    /// # Errors
-    /// [`Error::PartitionNotFound`], [`Error::NotLeader`], [`Error::LeaderUnavailable`], or why the partition could not
-    /// be opened.
-    pub(crate) fn partition(&self, topic: &Topic, partition: PartitionIndex) -> Result<Arc<Partition>, Error> {
-        let Some(state) = topic.partition(partition) else {
-            return Err(Error::PartitionNotFound {
-                topic: topic.name.clone(),
-                partition,
-                partitions: topic.partition_count(),
-            });
-        };
-        match state.leader {
-            Some(leader) if leader == self.inner.config.node_id => self.inner.partitions.get(topic.id, partition),
-            Some(leader) => Err(Error::NotLeader { leader }),
-            None => Err(Error::LeaderUnavailable),
-        }
-    }
-
     /// Proposes a change of the metadata. Returns the metadata version that contains it, or why the change was
     /// rejected.
     pub(crate) async fn propose(&self, command: Command) -> Result<Result<u64, CommandRejection>, Error> {
         match self.inner.quorum.propose(command).await? {
             CommandResult::Done { version } => Ok(Ok(version)),
             CommandResult::Refused(refusal) => Ok(Err(refusal)),
+        }
+    }
+
+    /// Stores this node's configs as those of the cluster, unless the cluster has had configs before.
+    async fn seed_cluster_config(&self) -> Result<(), Error> {
+        if self.metadata().image.config.is_some() {
+            return Ok(());
+        }
+        let config = self.inner.config.cluster_config.clone();
+        match self.propose_patiently(Command::SeedClusterConfig { config }).await? {
+            Ok(_) | Err(CommandRejection::ClusterConfigExists) => Ok(()),
+            Err(rejection) => Err(Error::Internal(format!("the cluster got no configs: {rejection}"))),
         }
     }
 }

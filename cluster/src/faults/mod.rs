@@ -18,6 +18,7 @@ use tidegate_types::{Clock, NodeId, PartitionIndex, Timestamp, TopicId, TopicPar
 
 use crate::metadata::evidence::Verdict;
 use crate::metadata::image::{MetadataImage, PartitionState};
+use crate::metadata::name_nodes;
 
 /// A kind of fault, the worst first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -198,8 +199,14 @@ struct Entry {
 #[derive(Debug, Default)]
 struct State {
     partitions: BTreeMap<(FaultKind, TopicId, PartitionIndex), Entry>,
-    /// The faults of the whole node, each with its start and its cause.
-    node: BTreeMap<FaultKind, (Timestamp, String)>,
+    /// The faults of the whole node.
+    node: BTreeMap<FaultKind, NodeEntry>,
+}
+
+#[derive(Debug)]
+struct NodeEntry {
+    since: Timestamp,
+    cause: String,
 }
 
 /// All faults of this node.
@@ -253,8 +260,9 @@ impl Faults {
     /// Sets the cause of a fault of the whole node; `None` if the node does not have it.
     pub(crate) fn set(&self, kind: FaultKind, cause: Option<String>) {
         let faults = &mut self.lock().node;
-        let since = faults.remove(&kind).map(|(since, _)| since);
-        faults.extend(cause.map(|cause| (kind, (since.unwrap_or_else(|| self.clock.wall()), cause))));
+        let since = faults.remove(&kind).map(|entry| entry.since);
+        faults
+            .extend(cause.map(|cause| (kind, NodeEntry { since: since.unwrap_or_else(|| self.clock.wall()), cause })));
     }
 
     /// Sets the faults that the metadata shows to those of `image`.
@@ -308,7 +316,7 @@ impl Faults {
                 since: entry.since,
                 detail: entry.detail.clone(),
             });
-        let of_node = state.node.iter().map(|(kind, (since, cause))| Fault {
+        let of_node = state.node.iter().map(|(kind, NodeEntry { since, cause })| Fault {
             kind: *kind,
             node: Some(me),
             partition: None,
@@ -354,12 +362,6 @@ fn why_no_leader(image: &MetadataImage, partition: &PartitionState) -> String {
     } else {
         format!("it waits for {}", name_nodes(&awaited))
     }
-}
-
-/// "node 2", or "nodes 2, 3".
-pub(crate) fn name_nodes<'n>(nodes: impl IntoIterator<Item = &'n NodeId>) -> String {
-    let ids: Vec<_> = nodes.into_iter().map(NodeId::to_string).collect();
-    format!("{} {}", if ids.len() == 1 { "node" } else { "nodes" }, ids.join(", "))
 }
 
 /// Reports the faults of one partition.

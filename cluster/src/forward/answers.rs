@@ -17,7 +17,7 @@ use crate::error::Error;
 use crate::metadata::image::VersionedImage;
 use crate::partition::{Partition, PartitionOffsets};
 use crate::replica_manager::PartitionRegistry;
-use crate::subscription::blocking;
+use crate::stored::blocking;
 
 /// How long a watch waits for a change.
 pub(super) const WATCH_WAIT: Duration = Duration::from_secs(5);
@@ -68,17 +68,13 @@ impl OwnPartitions {
     /// # Errors
     /// [`Error::LeaderUnavailable`] unless this node leads the partition, or why it could not be opened.
     pub(super) fn get(&self, of: &PartitionRef) -> Result<Arc<Partition>, Error> {
-        // A replaced leader takes its next role late if it hands over, or if its disk stalls.
-        let leader = self
-            .metadata
-            .borrow()
-            .image
-            .topic(of.topic.as_str())
-            .and_then(|topic| topic.partition(of.partition)?.leader);
-        if leader != Some(self.registry.links().node().node_id) {
-            return Err(Error::LeaderUnavailable);
+        let topic = self.metadata.borrow().image.topic(of.topic.as_str()).filter(|topic| topic.id == of.id).cloned();
+        match topic.map(|topic| self.registry.leading(&topic, of.partition)) {
+            None | Some(Err(Error::NotLeader { .. } | Error::PartitionNotFound { .. })) => {
+                Err(Error::LeaderUnavailable)
+            }
+            Some(found) => found,
         }
-        self.registry.get(of.id, of.partition)
     }
 
     pub(super) fn describe(&self, of: &PartitionRef) -> Result<LogState, Error> {
@@ -113,15 +109,15 @@ impl OwnPartitions {
         let max_bytes = max_bytes.min(READ_BYTES_MAX);
         let Ok(partition) = self.get(of) else {
             return self
-                .read_replica(of, generation.0, from, to, max_bytes)
+                .read_replica(of, generation.epoch, from, to, max_bytes)
                 .await
                 .map(Some)
                 .ok_or(Error::LeaderUnavailable);
         };
-        let to = to.min(partition.marks().high_watermark);
+        let to = to.min(partition.offsets().high_watermark);
         let found = partition.read(from, to, max_bytes, &self.in_flight).await;
         let found = found.map(|found| found.map(|found| (found.batches, found.next)));
-        if is_of(&self.get(of)?.marks(), generation) { found } else { Err(Error::LeaderUnavailable) }
+        if is_of(&self.get(of)?.offsets(), generation) { found } else { Err(Error::LeaderUnavailable) }
     }
 
     /// Reads from this node's replica, if that has the records. The leader of `epoch` has reported a high watermark of
@@ -135,10 +131,10 @@ impl OwnPartitions {
         max_bytes: usize,
     ) -> Option<(Bytes, Offset)> {
         let replica =
-            self.registry.replica(of.id, of.partition).filter(|replica| replica.marks().has_records(epoch, to))?;
+            self.registry.replica(of.id, of.partition).filter(|replica| replica.offsets().has_records(epoch, to))?;
         let found = replica.read::<Bytes>(from, to, max_bytes, &self.in_flight).await.ok()??;
-        let found = replica.marks().has_records(epoch, to).then_some(found)?;
-        if replica.marks().role.refusal().is_some() {
+        let found = replica.offsets().has_records(epoch, to).then_some(found)?;
+        if replica.offsets().role.refusal().is_some() {
             metrics::counter!("tidegate_follower_read_bytes_total").increment(found.batches.len() as u64);
         }
         Some((found.batches, found.next))
@@ -218,7 +214,7 @@ impl OwnPartitions {
     }
 }
 
-fn is_of(offsets: &PartitionOffsets, (epoch, repairs): Generation) -> bool {
+fn is_of(offsets: &PartitionOffsets, Generation { epoch, repairs }: Generation) -> bool {
     offsets.is_serving() && offsets.role.epoch() == Some(epoch) && offsets.repairs == repairs
 }
 

@@ -12,17 +12,21 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use super::answers::search;
-use super::leaders::{Leaders, Retry, state_in};
-use super::log_state::{LogState, LogStates};
-use super::messages::{PartitionCall, PartitionRef, Search};
+use super::leaders::{LeaderAndEpoch, Leaders, Retry, state_in};
+use super::log_state::{LogState, LogStates, Seen};
+use super::messages::{Generation, PartitionCall, PartitionRef, Search};
 use super::remote_error::RemoteError;
 use super::routed_log::{RoutedLog, RoutedLogs};
 use crate::error::Error;
+use crate::metadata::command::Command;
 use crate::metadata::image::MetadataImage;
+use crate::metadata::quorum::MetadataQuorum;
 use crate::partition::{Found, Partition, PartitionOffsets};
 use crate::peer::message::Kind;
-use crate::subscription::Batches;
+use crate::stored::Batches;
 
+/// How long a read waits for the controller to confirm a leader.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a leader may take to describe its logs.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long an overview waits for a node that the metadata names as the leader. Most hand-overs take milliseconds.
@@ -30,11 +34,11 @@ const NEW_LEADER_WAIT: Duration = Duration::from_secs(1);
 
 /// What happens if a partition has no leader that answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Patience {
+pub(crate) enum LeaderWait {
     /// It gets [`Error::LeaderUnavailable`], after up to [`NEW_LEADER_WAIT`] if the metadata names a leader.
-    None,
+    Brief,
     /// The request waits for a leader for some seconds.
-    Wait,
+    Full,
 }
 
 /// The log of a partition, for reading.
@@ -49,17 +53,18 @@ pub(crate) enum Log {
 #[derive(Debug)]
 pub(crate) struct Logs {
     leaders: Arc<Leaders>,
+    quorum: Arc<dyn MetadataQuorum>,
     routed: Arc<RoutedLogs>,
 }
 
 impl Logs {
-    pub(crate) fn new(leaders: Arc<Leaders>) -> Self {
-        Self { leaders, routed: Arc::default() }
+    pub(crate) fn new(leaders: Arc<Leaders>, quorum: Arc<dyn MetadataQuorum>) -> Self {
+        Self { leaders, quorum, routed: Arc::default() }
     }
 
     /// Describes logs, with one call to each leader. Every record that was acknowledged before is below
     /// [`LogState::known_end`].
-    pub(crate) async fn describe(&self, mut wanted: Vec<TopicPartition>, patience: Patience) -> LogStates {
+    pub(crate) async fn describe(&self, mut wanted: Vec<TopicPartition>, leader_wait: LeaderWait) -> LogStates {
         let mut states = LogStates::default();
         let mut retry = Retry::new();
         let handed_over = Instant::now() + NEW_LEADER_WAIT;
@@ -67,7 +72,7 @@ impl Logs {
             self.describe_once(wanted, &mut states).await;
             let missing = states.0.iter().filter(|(_, state)| matches!(state, Err(Error::LeaderUnavailable)));
             wanted = missing.map(|(partition, _)| partition.clone()).collect();
-            if patience == Patience::None {
+            if leader_wait == LeaderWait::Brief {
                 let has_leader = |partition: &TopicPartition| {
                     self.leaders.find(partition).is_ok_and(|of| self.leaders.of(&of).is_ok())
                 };
@@ -79,24 +84,62 @@ impl Logs {
         }
     }
 
+    /// Describes logs for a reader. A log is unavailable if the reader has seen more of it.
+    pub(crate) async fn describe_for(
+        &self,
+        wanted: Vec<TopicPartition>,
+        seen: impl Fn(&TopicPartition) -> Seen,
+    ) -> LogStates {
+        let mut states = self.describe(wanted, LeaderWait::Brief).await;
+        if !self.leaders.is_alone() {
+            states.0.retain(|at, state| !state.as_ref().is_ok_and(|log| seen(at).is_ahead_of(log.epoch, log.log_end)));
+        }
+        states
+    }
+
+    /// The log that serves a reader. If the reader has seen more than `log` has, the node makes sure that its metadata
+    /// is current, and opens the log again.
+    ///
+    /// # Errors
+    /// [`Error::LeaderUnavailable`] if the controller does not answer; else as [`Logs::open`].
+    pub(crate) async fn for_reader(&self, log: Log, seen: Seen) -> Result<Log, Error> {
+        if !log.is_behind(seen) || self.leaders.is_alone() {
+            return Ok(log);
+        }
+
+        let has_barriers = self.leaders.metadata.borrow().image.has_evidence();
+        let barrier = async {
+            if has_barriers {
+                return self.quorum.barrier().await.is_ok();
+            }
+            // An older controller knows only commands. This one changes nothing.
+            self.quorum.propose(Command::AlterInSync { changes: Vec::new() }).await.is_ok()
+        };
+        if timeout(CONFIRM_TIMEOUT, barrier).await != Ok(true) {
+            return Err(Error::LeaderUnavailable);
+        }
+        Box::pin(self.open(std::slice::from_ref(log.id()))).await.pop().unwrap_or(Err(Error::LeaderUnavailable))
+    }
+
     async fn describe_once(&self, wanted: Vec<TopicPartition>, states: &mut LogStates) {
-        let mut remote = BTreeMap::<NodeId, (LeaderEpoch, Vec<PartitionRef>)>::new();
+        let mut remote = BTreeMap::<NodeId, (LeaderAndEpoch, Vec<PartitionRef>)>::new();
         for partition in wanted {
             match self.leaders.find(&partition).and_then(|of| Ok((self.leaders.of(&of)?, of))) {
-                Ok(((node, epoch), of)) if !self.leaders.is_me(node) => {
-                    remote.entry(node).or_insert((epoch, Vec::new())).1.push(of)
+                Ok((leader, of)) if !self.leaders.is_me(leader.node) => {
+                    let (_, partitions) = remote.entry(leader.node).or_insert((leader, Vec::new()));
+                    partitions.push(of);
                 }
                 found => _ = states.0.insert(partition, found.and_then(|(_, of)| self.leaders.own.describe(&of))),
             }
         }
-        let calls = remote.into_iter().map(|(node, (epoch, partitions))| self.ask((node, epoch), partitions));
+        let calls = remote.into_values().map(|(leader, partitions)| self.ask(leader, partitions));
         states.0.extend(join_all(calls.collect::<Vec<_>>()).await.into_iter().flatten());
     }
 
     /// Asks another node. `leader` is that of the first partition.
     async fn ask(
         &self,
-        leader: (NodeId, LeaderEpoch),
+        leader: LeaderAndEpoch,
         partitions: Vec<PartitionRef>,
     ) -> Vec<(TopicPartition, Result<LogState, Error>)> {
         let call = PartitionCall::Describe { partitions: partitions.clone() };
@@ -115,11 +158,7 @@ impl Logs {
 
     /// The log of a partition that this node leads.
     fn local(&self, partition: &TopicPartition) -> Option<Log> {
-        let of = self
-            .leaders
-            .find(partition)
-            .ok()
-            .filter(|of| self.leaders.of(of).is_ok_and(|(node, _)| self.leaders.is_me(node)))?;
+        let of = self.leaders.find(partition).ok()?;
         self.leaders.own.get(&of).ok().map(Log::Local)
     }
 
@@ -135,7 +174,7 @@ impl Logs {
         let states = if others.is_empty() {
             LogStates::default()
         } else {
-            Box::pin(self.describe(others, Patience::Wait)).await
+            Box::pin(self.describe(others, LeaderWait::Full)).await
         };
         wanted
             .iter()
@@ -157,7 +196,7 @@ impl Logs {
     /// # Errors
     /// Why it was not described.
     pub(crate) async fn follow(&self, partition: &TopicPartition) -> Result<Log, Error> {
-        let states = self.describe(vec![partition.clone()], Patience::Wait).await;
+        let states = self.describe(vec![partition.clone()], LeaderWait::Full).await;
         if self.leaders.is_alone() { self.described(partition, &states) } else { self.routed(partition, &states) }
     }
 
@@ -193,10 +232,10 @@ impl Log {
         }
     }
 
-    /// As [`Partition::marks`].
-    pub(crate) fn marks(&self) -> PartitionOffsets {
+    /// As [`Partition::offsets`].
+    pub(crate) fn offsets(&self) -> PartitionOffsets {
         match self {
-            Self::Local(partition) => partition.marks(),
+            Self::Local(partition) => partition.offsets(),
             Self::Routed(log) => *log.offsets.borrow(),
         }
     }
@@ -210,7 +249,13 @@ impl Log {
     }
 
     pub(crate) fn epoch(&self) -> LeaderEpoch {
-        self.marks().role.epoch().unwrap_or(LeaderEpoch::ZERO)
+        self.offsets().role.epoch().unwrap_or(LeaderEpoch::ZERO)
+    }
+
+    /// As [`Seen::is_ahead_of`].
+    pub(crate) fn is_behind(&self, seen: Seen) -> bool {
+        let offsets = self.offsets();
+        seen.is_ahead_of(offsets.role.epoch().unwrap_or(LeaderEpoch::ZERO), offsets.log_end)
     }
 
     /// Whether the log outlasts its leaders, and has none in `image`.
@@ -218,12 +263,12 @@ impl Log {
         matches!(self, Self::Routed(log) if log.is_offline_in(image))
     }
 
-    /// A leader epoch and a number of repairs. While they stay the same, each offset keeps its record. `None` if that
-    /// is not known.
-    pub(crate) fn generation(&self) -> Option<(LeaderEpoch, u32)> {
+    /// While the generation stays the same, each offset keeps its record. `None` if it is not known.
+    pub(crate) fn generation(&self) -> Option<Generation> {
         match self {
             Self::Local(partition) => {
-                Some(partition.marks()).and_then(|marks| Some((marks.role.epoch()?, marks.repairs)))
+                let offsets = partition.offsets();
+                Some(Generation { epoch: offsets.role.epoch()?, repairs: offsets.repairs })
             }
             Self::Routed(log) => log.offsets.has_changed().is_ok().then_some(log.generation),
         }
@@ -244,10 +289,14 @@ impl Log {
         }
     }
 
-    /// As [`Partition::resume_at`].
+    /// As [`LogState::resume_at`].
     pub(crate) fn resume_at(&self, next: Offset, epoch: Option<LeaderEpoch>) -> Offset {
         match self {
-            Self::Local(partition) => partition.resume_at(next, epoch),
+            Self::Local(partition) => match partition.offsets() {
+                // Most readers are in the present epoch, and a description looks at every segment.
+                offsets if epoch >= offsets.role.epoch() => next.min(offsets.log_end),
+                _ => LogState::of(partition).resume_at(next, epoch),
+            },
             Self::Routed(log) => log.state().resume_at(next, epoch),
         }
     }
@@ -298,7 +347,7 @@ async fn read_elsewhere(
     leaders: &Leaders,
 ) -> Option<(Bytes, Offset)> {
     let of = leaders.find(partition.id()).ok()?;
-    let generation = (partition.epoch(), partition.marks().repairs);
+    let generation = Generation { epoch: partition.epoch(), repairs: partition.offsets().repairs };
     let call = PartitionCall::Read { of: of.clone(), generation, from: range.start, to: range.end, max_bytes };
 
     let (batches, next) = leaders.read_from_followers(&of, &call).await?;

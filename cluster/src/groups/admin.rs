@@ -7,13 +7,14 @@ use serde::{Deserialize, Serialize};
 use tidegate_types::{GroupId, LeaderEpoch, MemberId, Offset, Timestamp, TopicId, TopicName, TopicPartition};
 
 use super::assignor::Assignment;
-use super::coordinator::{Coordinator, Step};
+use super::coordinator::{GroupCoordinator, Step};
 use super::cursor::CursorPosition;
 use super::log_record::GroupRecord;
 use super::member_state::Position;
-use super::membership::{MemberError, Presented};
+use super::membership::MemberEpoch;
 use super::offsets_by_topic::OffsetsByTopic;
-use super::state::{CommittedOffset, Group, Ownership, Subscription, partitions};
+use super::state::{CommittedOffset, Group, GroupSubscription, Ownership, partitions};
+use crate::error::CommitError;
 use crate::security::principal::Principal;
 
 /// The state of a group.
@@ -66,7 +67,7 @@ pub struct MemberDescription {
     /// Its epoch.
     pub epoch: i32,
     /// What it has subscribed to.
-    pub subscription: Subscription,
+    pub subscription: GroupSubscription,
     /// Its partitions.
     pub assignment: Vec<TopicPartition>,
     /// Partitions that it has been asked to give up.
@@ -90,41 +91,6 @@ pub struct OffsetCommit {
     pub expected: Option<Offset>,
 }
 
-/// Why offsets were not committed. Nothing was changed.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum CommitError {
-    /// The group does not exist.
-    #[error("there is no group '{0}'")]
-    GroupNotFound(GroupId),
-    /// The group has members, so only they can commit.
-    #[error("the group has members ({members}), and only they can change its offsets")]
-    GroupNotEmpty {
-        /// Their number.
-        members: usize,
-    },
-    /// Members of the group read the topic, so its offsets cannot be deleted.
-    #[error("members of the group read the topic '{0}'")]
-    TopicInUse(TopicName),
-    /// The committed offset is another one than expected.
-    #[error("{partition} is at offset {}, not as expected", .current.map_or_else(|| "none".to_owned(), |offset| offset.to_string()))]
-    OffsetChanged {
-        /// The partition.
-        partition: TopicPartition,
-        /// The committed offset.
-        current: Option<Offset>,
-    },
-    /// The member that commits does not have the partition.
-    #[error("the member does not have {partition}")]
-    NotAssigned {
-        /// The partition.
-        partition: TopicPartition,
-    },
-    /// The request is not one of the member that it names.
-    #[error(transparent)]
-    Member(#[from] MemberError),
-}
-
 impl Group {
     fn state(&self) -> GroupState {
         let is_settled = |member| {
@@ -138,7 +104,7 @@ impl Group {
     }
 }
 
-impl Coordinator {
+impl GroupCoordinator {
     /// All groups of this coordinator, by name.
     pub(crate) fn list(&self) -> Vec<GroupSummary> {
         self.groups.iter().map(|(id, group)| summary(id, group)).collect()
@@ -221,7 +187,7 @@ impl Coordinator {
     pub(crate) fn commit_offsets(
         &mut self,
         step: &mut Step,
-        (id, member): (&GroupId, Option<&(MemberId, Presented)>),
+        (id, member): (&GroupId, Option<&(MemberId, MemberEpoch)>),
         commits: &[(TopicId, OffsetCommit)],
     ) -> Result<(), CommitError> {
         let wall = step.wall;

@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use serde::{Deserialize, Serialize};
-use tidegate_types::{LeaderEpoch, MemberId, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
+use tidegate_types::{Assignor, LeaderEpoch, MemberId, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
 
-use super::assignor::{Assignment, Assignor};
+use super::assignor::Assignment;
 use crate::security::principal::Principal;
 
 /// About the memory of a group, a member and an offset, each without the texts whose length varies much; and of one
@@ -18,7 +18,7 @@ const TEXT_BYTES: usize = 48;
 
 /// What a member has subscribed to, and its time limits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Subscription {
+pub struct GroupSubscription {
     /// The name of the instance. A member that joins with it gets the partitions of the one that has left.
     pub instance_id: Option<String>,
     /// The rack of the client.
@@ -43,7 +43,7 @@ pub struct Subscription {
     pub join_id: Option<String>,
 }
 
-impl Subscription {
+impl GroupSubscription {
     /// About the memory of its member, in bytes.
     pub(super) fn bytes(&self) -> usize {
         let texts = self.topics.iter().map(TopicName::as_str).chain(self.topic_regex.as_deref());
@@ -149,7 +149,7 @@ pub(crate) enum GroupRecord {
     /// The group's epoch, and the user that owns the group.
     Epoch { value: Option<i32>, owner: Option<Principal> },
     /// What a member has subscribed to.
-    Subscription { member: MemberId, value: Option<Subscription> },
+    Subscription { member: MemberId, value: Option<GroupSubscription> },
     /// The epoch for which the targets were computed, and the topics that the group awaits.
     TargetEpoch { value: Option<i32>, awaited: AwaitedTopics },
     /// The partitions that a member is to get.
@@ -166,7 +166,7 @@ pub(crate) struct Group {
     /// The epoch for which `targets` were computed.
     pub(super) target_epoch: i32,
     /// The members.
-    pub(super) subscriptions: BTreeMap<MemberId, Subscription>,
+    pub(super) subscriptions: BTreeMap<MemberId, GroupSubscription>,
     /// The partitions that each member is to get.
     pub(super) targets: BTreeMap<MemberId, Assignment>,
     /// The partitions that each member has.
@@ -212,8 +212,8 @@ impl Group {
                 self.principal.clone_from(owner);
             }
             GroupRecord::Subscription { member, value } => {
-                self.entry_bytes -= self.subscriptions.get(member).map_or(0, Subscription::bytes);
-                self.entry_bytes += value.as_ref().map_or(0, Subscription::bytes);
+                self.entry_bytes -= self.subscriptions.get(member).map_or(0, GroupSubscription::bytes);
+                self.entry_bytes += value.as_ref().map_or(0, GroupSubscription::bytes);
                 set(&mut self.subscriptions, member.clone(), value.as_ref());
             }
             GroupRecord::TargetEpoch { value, awaited } => {
@@ -261,7 +261,7 @@ impl Group {
     }
 
     /// Whether the member is active, and has joined with this very request.
-    pub(super) fn has_joined(&self, member: &MemberId, subscription: &Subscription) -> bool {
+    pub(super) fn has_joined(&self, member: &MemberId, subscription: &GroupSubscription) -> bool {
         let is_active = self.ownerships.get(member).is_some_and(|ownership| !ownership.is_held());
         is_active && subscription.join_id.is_some() && self.subscriptions.get(member) == Some(subscription)
     }

@@ -24,9 +24,6 @@
 //! | [`producers`] | assigned producer ids, and the names that are bound to them |
 //! | `secret` | the cluster's secret, and the ids that are derived with it |
 //! | `records`, `codec` | the stored form of the state |
-//! | `raft` | openraft's types, and their stored form |
-//! | `log_store`, `state_machine` | openraft's storage, with `storage::kv` |
-//! | `network` | openraft's calls to other nodes, with [`crate::peer`] |
 
 mod codec;
 pub mod command;
@@ -47,3 +44,5 @@ pub mod state;
 pub mod version;
 
 pub use codec::CodecError;
+
+pub(crate) use self::node::name_nodes;

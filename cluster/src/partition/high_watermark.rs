@@ -12,7 +12,7 @@ use tidegate_types::topic_config::Durability;
 use tidegate_types::{LeaderEpoch, NodeId, Offset};
 use tokio::time::Instant;
 
-use super::replication::in_sync::{FollowerMarks, InSync, LeaderMarks, Proposal, Review};
+use super::replication::in_sync::{FollowerOffsets, InSync, OwnOffsets, Proposal, Review};
 use super::role::{Assignment, FollowerReport, OnlineNode, RoleChange};
 use crate::peer::replication::LogEnds;
 
@@ -38,7 +38,7 @@ pub(crate) struct PartitionOffsets {
     /// Whether this node leads, and [`Assignment::is_short`] holds.
     pub(crate) is_short: bool,
     /// `None` unless this node leads the partition and has followers.
-    pub(crate) followers: Option<FollowerMarks>,
+    pub(crate) followers: Option<FollowerOffsets>,
 }
 
 impl PartitionOffsets {
@@ -198,7 +198,7 @@ impl HighWatermark {
         self.followers.review(
             review,
             self.durability,
-            LeaderMarks { high_watermark, role_start: role_start.min(log_end), log_end, has_appends },
+            OwnOffsets { high_watermark, role_start: role_start.min(log_end), log_end, has_appends },
         )
     }
 
@@ -216,7 +216,7 @@ impl HighWatermark {
     pub(super) fn offsets(&self) -> PartitionOffsets {
         let is_leading = matches!(self.offsets.role, RoleChange::Leading { .. });
         PartitionOffsets {
-            followers: self.followers.marks(self.durability, self.offsets.role_start).filter(|_| is_leading),
+            followers: self.followers.offsets(self.durability, self.offsets.role_start).filter(|_| is_leading),
             is_short: is_leading && self.offsets.is_short,
             ..self.offsets
         }
@@ -287,7 +287,8 @@ mod tests {
         replicated.begin(&assignment(RoleChange::Leading { epoch: LeaderEpoch::new(1) }, &[two, three]));
         replicated.advance(offset(9), offset(9));
         let mut after = |follower, ends| {
-            replicated.set_replica((follower, 1), FollowerReport { ends, log_start: 0, is_full: false });
+            let follower = OnlineNode { node: follower, online_since: 1 };
+            replicated.set_replica(follower, FollowerReport { ends, log_start: 0, is_full: false });
             replicated.get().get()
         };
         assert_eq!(
@@ -340,7 +341,9 @@ mod tests {
         /// The high watermark never decreases and never exceeds the log's end, whatever is written, synced and
         /// configured.
         #[test]
-        fn the_high_watermark_never_decreases(steps in proptest::collection::vec((0_u64..5, 0_u64..5, any::<bool>()), 0..50)) {
+        fn the_high_watermark_never_decreases(
+            steps in proptest::collection::vec((0_u64..5, 0_u64..5, any::<bool>()), 0..50),
+        ) {
             let mut high_watermark = alone(Durability::Fsync, Offset::ZERO);
             let mut end = 0;
             let mut synced = 0;

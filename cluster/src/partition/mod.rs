@@ -12,9 +12,9 @@
 //! |---|---|
 //! | [`log_task`], [`log_slot`], [`mailbox`] | the owner of the log, its jobs for disk threads, and its messages |
 //! | [`leader`], [`write_batch`] | what is written next, and when appends are answered |
-//! | [`role`], [`replication::hand_over`], [`replication::follower`], [`replication::server`] | leading or following, and copying the leader's log |
-//! | [`replication::in_sync`] | the followers that the leader waits for |
-//! | [`replication::kept_records`], [`replication::continuity`], [`damage`] | replicas that have to be copied again |
+//! | [`role`], [`replication`] | leading or following, and copying the leader's log |
+//! | [`damage`] | reads that find a damaged replica |
+//! | [`context`] | what the partitions of a node share |
 //! | [`high_watermark`], [`pending_acks`] | which records are safe, and the appends that wait for that |
 //! | [`trim`], [`compaction`], [`directory_tasks`] | removing old records and their files |
 //! | [`sync_pacing`] | how often the journal is synced |
@@ -86,8 +86,14 @@ pub(crate) struct Partition {
     tasks: DirectoryTasks,
     reporter: Reporter,
     continuity: Mutex<Continuity>,
-    /// The latest role, and the task that copies the leader's log if another node leads the partition.
-    follower: Mutex<Option<(RoleChange, Option<AbortOnDropHandle<()>>)>>,
+    latest_role: Mutex<Option<LatestRole>>,
+}
+
+#[derive(Debug)]
+struct LatestRole {
+    role: RoleChange,
+    /// Copies the leader's log, if another node leads the partition.
+    follower: Option<AbortOnDropHandle<()>>,
 }
 
 /// The room for one append in a partition. Taking it in all partitions of a request before the first append is sent
@@ -150,7 +156,7 @@ impl Partition {
             tasks,
             reporter,
             continuity: Mutex::default(),
-            follower: Mutex::default(),
+            latest_role: Mutex::default(),
         });
         partition.follow(assignment);
         partition
@@ -162,16 +168,7 @@ impl Partition {
 
     /// The leader epoch.
     pub(crate) fn epoch(&self) -> LeaderEpoch {
-        self.marks().role.epoch().unwrap_or(LeaderEpoch::ZERO)
-    }
-
-    /// Where a reader continues that had reached `next` during leader epoch `epoch`. If the log has lost its end since
-    /// then, other records have taken those offsets, and the result is the first of them.
-    pub(crate) fn resume_at(&self, next: Offset, epoch: Option<LeaderEpoch>) -> Offset {
-        let marks = self.marks();
-        let ended = epoch.filter(|epoch| Some(*epoch) < marks.role.epoch());
-        let end = ended.map(|epoch| self.reader.first_offset_after(epoch).unwrap_or(marks.role_start));
-        next.min(end.unwrap_or(marks.log_end))
+        self.offsets().role.epoch().unwrap_or(LeaderEpoch::ZERO)
     }
 
     pub(crate) fn reader(&self) -> &LogReader {
@@ -193,7 +190,7 @@ impl Partition {
     }
 
     /// The current offsets.
-    pub(crate) fn marks(&self) -> PartitionOffsets {
+    pub(crate) fn offsets(&self) -> PartitionOffsets {
         *self.offsets.borrow()
     }
 
@@ -253,7 +250,7 @@ impl Partition {
         }
 
         match ids.iter().find_map(|id| self.keys.find(*id)) {
-            Some(key) if key.offset >= self.marks().high_watermark => Err(Error::LeaderUnavailable),
+            Some(key) if key.offset >= self.offsets().high_watermark => Err(Error::LeaderUnavailable),
             found => Ok(found.map(|key| key.id)),
         }
     }
@@ -289,7 +286,7 @@ impl Partition {
 
     /// Closes the log after all admitted appends are written. Returns its synced end. New appends are refused.
     pub(crate) async fn close(&self) -> Result<Offset, Error> {
-        *self.follower.lock() = None;
+        *self.latest_role.lock() = None;
         let (reply, closed) = oneshot::channel();
         self.mailbox.send(Message::Close(reply)).await.map_err(|_| Error::LeaderUnavailable)?;
         closed.await.map_err(|_| Error::LeaderUnavailable)?

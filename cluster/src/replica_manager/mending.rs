@@ -21,7 +21,7 @@ use crate::metadata::command::PartitionId;
 use crate::metadata::evidence::Doubt;
 use crate::metadata::image::PartitionState;
 use crate::partition::Partition;
-use crate::subscription::blocking;
+use crate::stored::blocking;
 
 /// The bytes that the scan reads at a time.
 const SCAN_STEP_BYTES: usize = 1 << 20;
@@ -40,7 +40,7 @@ impl PartitionRegistry {
 
             if let Some(partition) = slot.partition() {
                 // A former leader is still handing over.
-                if partition.marks().role.refusal().is_none() {
+                if partition.offsets().role.refusal().is_none() {
                     continue;
                 }
                 self.replace_slot(id, Slot::Failed(Error::LeaderUnavailable));
@@ -71,15 +71,16 @@ impl PartitionRegistry {
             }
 
             let store = Arc::clone(&self.store);
+            let (topic, _) = id;
             let partition = name.clone();
-            if let Err(error) = blocking(move || store.set_aside_damaged(&partition, id.0)).await {
+            if let Err(error) = blocking(move || store.set_aside_damaged(&partition, topic)).await {
                 tracing::warn!(partition = %name, %error, "the damaged replica was not set aside; the node will try again");
                 continue;
             }
             tracing::warn!(partition = %name, "the damaged replica is copied anew");
             metrics::counter!("tidegate_replicas_discarded_total").increment(1);
             self.has_damaged_files.store(true, Ordering::Relaxed);
-            self.faults.reporter(id.0, name).clear_all();
+            self.faults.reporter(topic, name).clear_all();
             self.closed_in.lock().remove(&id);
             self.reopen(id).await;
         }
@@ -129,7 +130,7 @@ impl PartitionRegistry {
 
     /// Verifies the acknowledged records of a log, up to the first damage.
     async fn scan(&self, partition: &Partition) {
-        let end = partition.marks().high_watermark;
+        let end = partition.offsets().high_watermark;
         let mut next = partition.reader().log_start();
         while next < end {
             let Ok(found) = partition.verify(next, SCAN_STEP_BYTES).await else { return };

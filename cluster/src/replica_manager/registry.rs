@@ -16,7 +16,7 @@ use tokio::sync::{Mutex, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::session::Sessions;
+use super::session::FetchSessions;
 use crate::admission::Admission;
 use crate::config::BrokerConfig;
 use crate::error::Error;
@@ -91,7 +91,7 @@ pub(crate) struct PartitionRegistry {
     /// files loads the disk.
     pub(super) trims: Arc<Semaphore>,
     /// The sessions of the nodes that follow partitions of this node.
-    pub(super) sessions: Sessions,
+    pub(super) sessions: FetchSessions,
     /// The leader epoch in which each damaged replica was closed, until it is set aside.
     pub(super) closed_in: parking_lot::Mutex<BTreeMap<PartitionId, LeaderEpoch>>,
     /// The partitions whose logs have lost records before the start. `None` once the controller knows of them.
@@ -156,7 +156,7 @@ impl PartitionRegistry {
             unopened: AtomicUsize::new(0),
             planned: parking_lot::Mutex::default(),
             trims,
-            sessions: Sessions::default(),
+            sessions: FetchSessions::default(),
             closed_in: parking_lot::Mutex::default(),
             lost: parking_lot::Mutex::new(Some(Vec::new())),
             has_damaged_files: AtomicBool::new(true),
@@ -176,14 +176,35 @@ impl PartitionRegistry {
         &self.trims
     }
 
-    /// Finds an open partition that this node leads.
+    /// Finds an open partition that this node leads: the metadata says so, and so does its role. A replaced leader
+    /// takes its next role late if it hands over, or if its disk stalls.
+    ///
+    /// # Errors
+    /// [`Error::PartitionNotFound`], [`Error::NotLeader`], [`Error::LeaderUnavailable`], or why the partition could not
+    /// be opened.
+    pub(crate) fn leading(&self, topic: &Topic, partition: PartitionIndex) -> Result<Arc<Partition>, Error> {
+        let Some(state) = topic.partition(partition) else {
+            return Err(Error::PartitionNotFound {
+                topic: topic.name.clone(),
+                partition,
+                partitions: topic.partition_count(),
+            });
+        };
+        match state.leader {
+            Some(leader) if leader == self.config.node_id => self.get(topic.id, partition),
+            Some(leader) => Err(Error::NotLeader { leader }),
+            None => Err(Error::LeaderUnavailable),
+        }
+    }
+
+    /// Finds an open partition in the role of a leader. Requests use [`PartitionRegistry::leading`].
     ///
     /// # Errors
     /// The reason why the partition could not be opened, or [`Error::LeaderUnavailable`] if it is not open yet, or does
     /// not lead yet.
     pub(crate) fn get(&self, topic: TopicId, partition: PartitionIndex) -> Result<Arc<Partition>, Error> {
         match self.topics.load().get(&topic).and_then(|open| open.slots.get(&partition)) {
-            Some(Slot::Open(partition)) if partition.marks().is_serving() => Ok(Arc::clone(partition)),
+            Some(Slot::Open(partition)) if partition.offsets().is_serving() => Ok(Arc::clone(partition)),
             Some(Slot::Open(_)) | None => Err(Error::LeaderUnavailable),
             Some(Slot::Failed(error)) => Err(error.clone()),
         }

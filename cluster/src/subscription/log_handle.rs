@@ -11,9 +11,9 @@ use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartitio
 use super::changes::PartitionChanges;
 use super::context::FetchContext;
 use super::position::{OffsetReset, StartPosition, resolve};
-use crate::cursor::{InvalidCursor, LogPosition};
-use crate::error::Error;
-use crate::forward::Log;
+use crate::cursor::LogPosition;
+use crate::error::{Error, InvalidCursor};
+use crate::forward::{Generation, Log, Seen};
 use crate::metadata::history::TopicHistory;
 use crate::metadata::image::Topic;
 use crate::metadata::version;
@@ -52,7 +52,8 @@ impl LogHandle {
         opened_after: Option<LeaderEpoch>,
         context: Arc<FetchContext>,
     ) -> Self {
-        let (epoch, repairs) = partition.generation().unwrap_or((partition.epoch(), u32::MAX));
+        let Generation { epoch, repairs } =
+            partition.generation().unwrap_or(Generation { epoch: partition.epoch(), repairs: u32::MAX });
         let index = partition.id().partition;
         let history = Arc::clone(&topic.history);
         let holes = history.holes(index, Offset::ZERO).len();
@@ -139,7 +140,7 @@ impl LogHandle {
     /// [`Error::LeaderUnavailable`] if the reader has had a later leader than this node knows. [`Error::Cursor`] if
     /// there is no other node that could know it.
     pub fn resume_at(&self, position: LogPosition) -> Result<Offset, Error> {
-        if position.epoch > self.partition.epoch() {
+        if self.partition.is_behind(Seen::Epoch(position.epoch)) {
             self.readable()?;
             return Err(if matches!(self.partition, Log::Routed(_)) {
                 Error::LeaderUnavailable
@@ -156,17 +157,18 @@ impl LogHandle {
     /// [`Error::LeaderUnavailable`] if the log has another version now.
     pub fn readable(&self) -> Result<Range<Offset>, Error> {
         let start = self.partition.log_start();
-        let marks = self.partition.marks();
-        if self.partition.generation() != Some((self.version.epoch, self.version.repairs)) {
+        let offsets = self.partition.offsets();
+        if self.partition.generation() != Some(Generation { epoch: self.version.epoch, repairs: self.version.repairs })
+        {
             return Err(self.explain(Error::LeaderUnavailable));
         }
-        Ok(start..marks.high_watermark)
+        Ok(start..offsets.high_watermark)
     }
 
     /// The high watermark, if all acknowledged records are below it. A new leader with too few replicas may not know
     /// that.
     pub fn known_end(&self) -> Option<Offset> {
-        self.partition.marks().known_end()
+        self.partition.offsets().known_end()
     }
 
     /// The offset that `position` means now. An offset below the log start stays as it is, so that the reader can

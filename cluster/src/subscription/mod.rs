@@ -1,7 +1,7 @@
 //! Reading on from a position in one partition, or in thousands, with one task.
 //!
 //! ```text
-//!   a partition changes ─> check its position and the bytes that can be read ─> enough in all partitions ─> read them in turn
+//!   a partition changes ─> check its position and its readable bytes ─> enough in all partitions ─> read them in turn
 //! ```
 //!
 //! Only partitions that have changed, or were just read, are checked. So a new record costs the same with 1 partition
@@ -34,8 +34,7 @@ pub(crate) use self::position::{answer, resolve};
 use crate::error::Error;
 use crate::fetch_wait::FetchWait;
 use crate::forward::Log;
-pub use crate::stored::file_ranges::{FileRanges, Pieces};
-pub(crate) use crate::stored::read::{Batches, blocking, find, read};
+use crate::stored::{Batches, FileRanges};
 
 /// Reads on from a position in each of its partitions.
 #[derive(Debug)]
@@ -73,7 +72,7 @@ impl Subscription {
         let mut changes = PartitionChanges::default();
         for (partition, position) in from {
             changes.add(cursors.len(), &partition);
-            let end = bound.end(partition.marks());
+            let end = bound.end(partition.offsets());
             let next = resolve(&partition, position, reset, end, context.clock.wall()).await;
             let next = next.map_err(|error| FetchError::of(&partition, context.explain(&partition, error)))?;
             cursors.push(Cursor::new(partition, next, position));
@@ -146,7 +145,7 @@ impl Subscription {
             Err(FetchError { error: Error::Draining, .. }) => None,
             fetched => fetched?.pop(),
         };
-        Ok(fetched.unwrap_or_else(|| self.cursors[0].without_batches(self.cursors[0].partition.marks())))
+        Ok(fetched.unwrap_or_else(|| self.cursors[0].without_batches(self.cursors[0].partition.offsets())))
     }
 
     /// Reads once, and returns one entry for each partition: first those that were read, in turn, then the others
@@ -161,7 +160,7 @@ impl Subscription {
         };
         let mut others: HashMap<_, _> = self.cursors.iter().map(|cursor| (cursor.partition.id(), cursor)).collect();
         each.iter().for_each(|fetched| _ = others.remove(&fetched.partition));
-        each.extend(others.into_values().map(|cursor| cursor.without_batches(cursor.partition.marks())));
+        each.extend(others.into_values().map(|cursor| cursor.without_batches(cursor.partition.offsets())));
         Ok(each)
     }
 
@@ -207,7 +206,9 @@ impl Subscription {
                 biased;
                 () = self.context.draining.cancelled() => {}
                 change = self.changes.next() => self.note(change)?,
-                () = self.context.standing.until_lost_is(true) => return Err(FetchError { partition: None, error: Error::Unconfirmed }),
+                () = self.context.standing.until_lost_is(true) => {
+                    return Err(FetchError { partition: None, error: Error::Unconfirmed });
+                }
                 () = sleep_until(deadline) => {}
             }
         }
@@ -250,7 +251,7 @@ impl Subscription {
         #[cfg(test)]
         self.checks.push(index);
         let cursor = &mut self.cursors[index];
-        let offsets = cursor.partition.marks();
+        let offsets = cursor.partition.offsets();
         let log_start = cursor.partition.log_start();
         let end = self.bound.end(offsets);
         if cursor.next > offsets.log_end && cursor.position == StartPosition::Earliest {

@@ -6,14 +6,13 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tidegate_types::{GroupId, MemberId, Offset, TopicName, TopicPartition};
 
-use super::coordinator::unexpected;
-use crate::error::Error;
-use crate::forward::Patience;
+use super::unexpected;
+use crate::error::{CommitError, Error};
+use crate::forward::LeaderWait;
 use crate::gateway::Gateway;
 use crate::gateway::topics::violation;
 use crate::groups::{
-    CommitError, CommittedOffset, GroupCall, GroupCursor, GroupDescription, GroupReply, GroupSummary, OFFSETS_TOPIC,
-    OffsetCommit,
+    CommittedOffset, GroupCall, GroupCursor, GroupDescription, GroupReply, GroupSummary, OFFSETS_TOPIC, OffsetCommit,
 };
 use crate::metadata::command::CommandRejection;
 use crate::metadata::version;
@@ -61,9 +60,13 @@ impl Gateway {
             return Err(error);
         }
         let coordinators = self.coordinators();
-        for listed in
-            join_all(coordinators.iter().map(|coordinator| self.ask(coordinator, GroupCall::List)).collect::<Vec<_>>())
-                .await
+        for listed in join_all(
+            coordinators
+                .iter()
+                .map(|coordinator| self.broker.groups().call(coordinator, GroupCall::List))
+                .collect::<Vec<_>>(),
+        )
+        .await
         {
             let GroupReply::Listed(groups) = listed? else { return Err(unexpected()) };
             all.push(groups);
@@ -81,7 +84,11 @@ impl Gateway {
         if self.broker.topic(OFFSETS_TOPIC).is_err() {
             return Err(not_found());
         }
-        let described = self.ask(&self.coordinator(group).await?, GroupCall::Describe { group: group.clone() }).await?;
+        let described = self
+            .broker
+            .groups()
+            .call(&self.coordinator(group).await?, GroupCall::Describe { group: group.clone() })
+            .await?;
         let GroupReply::Described(description) = described else { return Err(unexpected()) };
         let mut description = description.ok_or_else(not_found)?;
         description.summary.owner.take_if(|_| !self.sees_cluster());
@@ -105,7 +112,7 @@ impl Gateway {
             description.offsets.iter().map(|(partition, offset)| (partition, offset)).collect();
         let mut all: BTreeSet<&TopicPartition> = owners.keys().copied().collect();
         all.extend(committed.keys().copied());
-        let logs = self.broker.logs().describe(all.iter().copied().cloned().collect(), Patience::None).await;
+        let logs = self.broker.logs().describe(all.iter().copied().cloned().collect(), LeaderWait::Brief).await;
         let lag = async |partition: &TopicPartition| {
             let topic = self.topic(partition.topic.as_str()).ok()?;
             let index = partition.partition;
@@ -134,7 +141,7 @@ impl Gateway {
     pub async fn export_offsets(&self, group: &GroupId) -> Result<Vec<(TopicPartition, CommittedOffset)>, Error> {
         let mut offsets = self.describe_group(group).await?.offsets;
         let logs =
-            self.broker.logs().describe(offsets.iter().map(|(at, _)| at.clone()).collect(), Patience::None).await;
+            self.broker.logs().describe(offsets.iter().map(|(at, _)| at.clone()).collect(), LeaderWait::Brief).await;
         for (at, committed) in &mut offsets {
             committed.next_offset =
                 logs.resume_at(&at.topic, at.partition, committed.next_offset, committed.leader_epoch);
@@ -159,7 +166,7 @@ impl Gateway {
         let logs = self
             .broker
             .logs()
-            .describe(commits.iter().map(|commit| commit.partition.clone()).collect(), Patience::Wait)
+            .describe(commits.iter().map(|commit| commit.partition.clone()).collect(), LeaderWait::Full)
             .await;
         for (index, mut commit) in commits.into_iter().enumerate() {
             let topic = self.topic(commit.partition.topic.as_str())?;
@@ -189,7 +196,7 @@ impl Gateway {
         let caller = self.owner().filter(|_| !is_restore);
 
         let commit = GroupCall::Commit { group: group.clone(), member, commits: checked, caller };
-        self.ask(&self.coordinator(group).await?, commit).await.map(|_| ())
+        self.broker.groups().call(&self.coordinator(group).await?, commit).await.map(|_| ())
     }
 
     /// Deletes a group's offsets in a topic that none of its members reads.
@@ -211,7 +218,7 @@ impl Gateway {
         }
 
         let call = GroupCall::DeleteOffsets { group: group.clone(), topic };
-        self.ask(&self.coordinator(group).await?, call).await.map(|_| ())
+        self.broker.groups().call(&self.coordinator(group).await?, call).await.map(|_| ())
     }
 
     /// Deletes a group without members, and its offsets.
@@ -224,6 +231,6 @@ impl Gateway {
         if self.broker.topic(OFFSETS_TOPIC).is_err() {
             return Err(CommitError::GroupNotFound(id).into());
         }
-        self.ask(&self.coordinator(group).await?, GroupCall::Delete { group: id }).await.map(|_| ())
+        self.broker.groups().call(&self.coordinator(group).await?, GroupCall::Delete { group: id }).await.map(|_| ())
     }
 }

@@ -6,10 +6,11 @@ use tidegate_types::{GroupId, MemberId};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::coordinator::Recipient;
 use crate::error::Error;
 use crate::forward::PartitionRef;
 use crate::gateway::Gateway;
-use crate::groups::{GroupCall, Silence};
+use crate::groups::{GroupCall, MemberTimeout};
 
 /// The longest wait of one call for news to another node.
 const NEWS_WAIT: Duration = Duration::from_secs(25);
@@ -20,7 +21,8 @@ const NOTICE_TIME: Duration = Duration::from_secs(1);
 pub(super) struct DisconnectGuard<'c> {
     pub(super) gateway: &'c Gateway,
     pub(super) coordinator: &'c PartitionRef,
-    pub(super) ids: (&'c GroupId, &'c MemberId),
+    pub(super) group: &'c GroupId,
+    pub(super) member: &'c MemberId,
     /// The number of the call.
     pub(super) call: Option<u64>,
 }
@@ -32,17 +34,18 @@ impl DisconnectGuard<'_> {
     /// # Errors
     /// [`Error::Member`], and those of a write. The member must not get the records.
     pub(super) async fn allow_processing(&self, idle_at: Option<Instant>) -> Result<(), Error> {
-        let Some(end) = self.end(Silence::Processing) else { return Ok(()) };
+        let Some(end) = self.end(MemberTimeout::Processing) else { return Ok(()) };
         if idle_at.is_some_and(|at| at <= Instant::now() + NOTICE_TIME) {
-            return Box::pin(self.gateway.ask(self.coordinator, end)).await.map(drop);
+            return Box::pin(self.gateway.broker.groups().call(self.coordinator, end)).await.map(drop);
         }
-        self.gateway.tell(self.coordinator, end);
+        // If the coordinator has just moved, the next one must learn of it.
+        self.gateway.broker.groups().notify(self.coordinator, end, Recipient::AnyLeader);
         Ok(())
     }
 
-    fn end(&self, silence: Silence) -> Option<GroupCall> {
-        let (group, member) = self.ids;
-        self.call.map(|call| GroupCall::EndCall { group: group.clone(), member: member.clone(), call, silence })
+    fn end(&self, timeout: MemberTimeout) -> Option<GroupCall> {
+        let Self { group, member, .. } = *self;
+        self.call.map(|call| GroupCall::EndCall { group: group.clone(), member: member.clone(), call, timeout })
     }
 
     /// Returns when the member may have to call again.
@@ -51,16 +54,17 @@ impl DisconnectGuard<'_> {
             // Without the sender the member was removed, which the next call reports.
             let _ = news.changed().await;
         } else if let Some(call) = self.call {
-            let news = GroupCall::News { group: self.ids.0.clone(), member: self.ids.1.clone(), call, wait: NEWS_WAIT };
-            let _ = Box::pin(self.gateway.ask_once(self.coordinator, news)).await;
+            let news =
+                GroupCall::News { group: self.group.clone(), member: self.member.clone(), call, wait: NEWS_WAIT };
+            let _ = Box::pin(self.gateway.broker.groups().call_once(self.coordinator, news)).await;
         }
     }
 }
 
 impl Drop for DisconnectGuard<'_> {
     fn drop(&mut self) {
-        if let Some(end) = self.end(Silence::Session { wait: Duration::ZERO }) {
-            self.gateway.tell(self.coordinator, end);
+        if let Some(end) = self.end(MemberTimeout::Session { wait: Duration::ZERO }) {
+            self.gateway.broker.groups().notify(self.coordinator, end, Recipient::PresentLeader);
         }
     }
 }

@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use tidegate_types::{GroupId, Offset, PartitionIndex, StoredBatches, TopicName, TopicPartition};
 use tokio::time::{Instant, timeout_at};
 
-use crate::forward::{LogStates, PartitionRef, Patience};
+use crate::forward::{LeaderWait, LogStates, PartitionRef};
 use crate::gateway::{Gateway, Work};
 use crate::groups::{GroupCall, GroupReply, OffsetsByTopic};
 use crate::metadata::image::Topic;
@@ -18,11 +18,11 @@ use crate::subscription::{FetchLimits, Fetched, OffsetReset, StartPosition};
 pub(crate) const STATS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The next offsets of a group in the partitions of one topic.
-pub(crate) type Positions = Vec<(PartitionIndex, Offset)>;
+pub(crate) type NextOffsets = Vec<(PartitionIndex, Offset)>;
 
 /// The positions of groups in their topics, and the logs of those.
 pub(crate) struct GroupPositions {
-    pub(crate) positions: BTreeMap<(GroupId, TopicName), Positions>,
+    pub(crate) positions: BTreeMap<(GroupId, TopicName), NextOffsets>,
     pub(crate) logs: LogStates,
     /// Whether every coordinator has answered.
     pub(crate) is_complete: bool,
@@ -55,7 +55,7 @@ impl Gateway {
     /// in time are left out.
     pub async fn group_stats(&self, max: usize) -> GroupStats {
         let deadline = Instant::now() + STATS_TIMEOUT;
-        let own = self.coordinators().into_iter().filter(|coordinator| self.coordinates(coordinator));
+        let own = self.coordinators().into_iter().filter(|coordinator| self.broker.groups().is_local(coordinator));
         let GroupPositions { positions, logs, .. } = self.group_positions(own.collect(), deadline).await;
         let unlisted = positions.len().saturating_sub(max);
         let mut listed = Vec::with_capacity(positions.len() - unlisted);
@@ -86,7 +86,7 @@ impl Gateway {
                 offsets.groups(topic).flat_map(|(_, all)| all).map(|(partition, _)| partition).collect();
             wanted.extend(partitions.into_iter().map(|partition| TopicPartition { topic: topic.clone(), partition }));
         }
-        let logs = self.broker.logs().describe(wanted.into_iter().collect(), Patience::None).await;
+        let logs = self.broker.logs().describe(wanted.into_iter().collect(), LeaderWait::Brief).await;
 
         let mut positions = BTreeMap::new();
         for (topic, offsets) in of_topics() {
@@ -104,7 +104,7 @@ impl Gateway {
     pub(crate) async fn ask_offsets(&self, coordinator: &PartitionRef, deadline: Instant) -> Option<OffsetsByTopic> {
         let call =
             if self.broker.metadata().image.has_evidence() { GroupCall::OffsetsByTopic } else { GroupCall::Offsets };
-        match timeout_at(deadline, self.ask_once(coordinator, call)).await.ok()?.ok()? {
+        match timeout_at(deadline, self.broker.groups().call_once(coordinator, call)).await.ok()?.ok()? {
             GroupReply::OffsetsByTopic(offsets) => Some(offsets),
             GroupReply::Offsets(list) => Some(OffsetsByTopic::from_list(list)),
             _ => None,

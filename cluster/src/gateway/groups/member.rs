@@ -8,7 +8,9 @@ use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartitio
 use crate::cursor::{Gap, GapReason, LogPosition};
 use crate::forward::{LogState, LogStates};
 use crate::gateway::Gateway;
-use crate::groups::{CursorPosition, GroupCursor, GroupSubscription, MemberState, OwnedPartition, Position, Presented};
+use crate::groups::{
+    CursorPosition, GroupCursor, GroupSubscription, MemberEpoch, MemberState, OwnedPartition, Position,
+};
 use crate::metadata::history::TopicHistory;
 use crate::metadata::image::{MetadataImage, Topic};
 use crate::subscription::{Fetched, LogHandle};
@@ -16,7 +18,7 @@ use crate::subscription::{Fetched, LogHandle};
 /// A member after a call.
 #[derive(Debug, Clone)]
 pub struct GroupMember {
-    pub(crate) presented: Presented,
+    pub(super) presented: MemberEpoch,
     /// Its partitions, and the offset of the next record in each.
     pub assignment: Vec<MemberPosition>,
     /// Partitions whose acknowledged offsets were not committed, or whose seek had no effect, because the member does
@@ -107,7 +109,7 @@ fn history_of(image: &MetadataImage, at: &TopicPartition) -> Arc<TopicHistory> {
 }
 
 impl MemberPosition {
-    pub(crate) fn key(&self) -> (TopicId, PartitionIndex) {
+    pub(super) fn key(&self) -> (TopicId, PartitionIndex) {
         (self.topic_id, self.partition.partition)
     }
 
@@ -184,7 +186,7 @@ impl Gateway {
         GroupMember { presented: state.presented, assignment, rejected, gaps, subscription: state.subscription }
     }
 
-    pub(crate) fn names(&self, positions: &[Position]) -> Vec<TopicPartition> {
+    pub(super) fn names(&self, positions: &[Position]) -> Vec<TopicPartition> {
         let image = self.metadata().image;
         // Positions are in the order of their topics, so each topic is looked for once.
         let mut last: Option<&Arc<Topic>> = None;

@@ -2,7 +2,6 @@
 
 pub(super) mod admin;
 mod call;
-mod coordinator;
 pub(super) mod lag;
 pub(super) mod member;
 pub(super) mod reset;
@@ -15,13 +14,14 @@ use tidegate_types::{GroupId, MemberId, Offset, PartitionIndex, TopicId, TopicNa
 use tokio::time::Instant;
 
 use self::call::DisconnectGuard;
-use self::coordinator::unexpected;
 use self::member::{GroupMember, MemberPosition};
 use super::Gateway;
+use crate::coordinator::StateMachine as _;
 use crate::error::{Error, RangeReason};
-use crate::forward::{LogStates, PartitionRef, Patience};
+use crate::forward::{LeaderWait, LogStates, PartitionRef, Seen};
 use crate::groups::{
-    CursorPosition, GroupCall, GroupCursor, GroupReply, GroupSubscription, MemberState, Position, Progress,
+    CursorPosition, GroupCall, GroupCoordinator, GroupCursor, GroupReply, GroupSubscription, MemberState,
+    OFFSETS_TOPIC, Position, Progress,
 };
 use crate::metadata::image::{MetadataImage, Topic};
 use crate::subscription::{FetchLimits, Fetched, OffsetReset, ReadBound, StartPosition, Subscription};
@@ -95,7 +95,9 @@ impl Gateway {
         let member = member.clone();
         let presented = cursor.map(|cursor| cursor.presented);
         let prepare = GroupCall::Prepare { group: group.clone(), member: member.clone() };
-        let GroupReply::Prepared(known) = self.ask(&coordinator, prepare).await? else { return Err(unexpected()) };
+        let GroupReply::Prepared(known) = self.broker.groups().call(&coordinator, prepare).await? else {
+            return Err(unexpected());
+        };
         let starts = self.starts(&subscription, start, &known).await?;
         let join = GroupCall::Join { group, member, presented, subscription, starts, takes_over, caller: self.owner() };
         let state = self.ask_member(&coordinator, join).await?;
@@ -158,7 +160,7 @@ impl Gateway {
             None => None,
         };
         let leave = GroupCall::Leave { group: group.clone(), member: member.clone(), progress, holds };
-        if let GroupReply::Left(was_there) = self.ask(&coordinator, leave).await? {
+        if let GroupReply::Left(was_there) = self.broker.groups().call(&coordinator, leave).await? {
             Ok(was_there)
         } else {
             Err(unexpected())
@@ -176,7 +178,7 @@ impl Gateway {
         // A node that is cut off would otherwise wait for the coordinator until the end of a long poll.
         let reply = tokio::select! {
             biased;
-            reply = self.ask(coordinator, call) => reply?,
+            reply = self.broker.groups().call(coordinator, call) => reply?,
             () = self.until_unconfirmed() => return Err(Error::Unconfirmed),
         };
         if let GroupReply::Member(state) = reply { Ok(*state) } else { Err(unexpected()) }
@@ -197,18 +199,16 @@ impl Gateway {
 
     /// Describes logs. One counts as unavailable if the member has read it from a later leader than this node knows.
     async fn current_logs(&self, wanted: Vec<TopicPartition>, known: &Positions) -> LogStates {
-        let mut logs = self.broker.logs().describe(wanted, Patience::None).await;
-        if !self.broker.leaders().is_alone() {
-            logs.forget_stale(|at| known.get(&(self.topic(at.topic.as_str()).ok()?.id, at.partition))?.leader_epoch);
-        }
-        logs
+        let epoch =
+            |at: &TopicPartition| known.get(&(self.topic(at.topic.as_str()).ok()?.id, at.partition))?.leader_epoch;
+        self.broker.logs().describe_for(wanted, |at| epoch(at).map_or(Seen::Nothing, Seen::Epoch)).await
     }
 
     /// The positions of a cursor after the seeks of a poll.
     async fn sought(&self, cursor: &GroupCursor, poll: &GroupPoll) -> Result<Positions, Error> {
         let mut known = cursor.positions.clone();
         let logs =
-            self.broker.logs().describe(poll.seek.iter().map(|(at, _)| at.clone()).collect(), Patience::Wait).await;
+            self.broker.logs().describe(poll.seek.iter().map(|(at, _)| at.clone()).collect(), LeaderWait::Full).await;
         for (at, next_offset) in &poll.seek {
             let topic = self.topic(at.topic.as_str())?;
             let log = logs.get(at)?;
@@ -246,7 +246,7 @@ impl Gateway {
         let mut known = self.sought(cursor, poll).await?;
         let mut before = None;
         let mut rejected = Vec::new();
-        let mut guard = DisconnectGuard { gateway: self, coordinator: &coordinator, ids: (group, member), call: None };
+        let mut guard = DisconnectGuard { gateway: self, coordinator: &coordinator, group, member, call: None };
         loop {
             let progress = self.progress(cursor, poll.acknowledges && before.is_none()).await;
             let called_at = Instant::now();
@@ -314,9 +314,12 @@ impl Gateway {
     ) -> Result<Vec<(Position, TopicName)>, Error> {
         let image = self.metadata().image;
         let new: Vec<_> = subscription.topics_in(&image).filter(|topic| !known.contains(&topic.id)).collect();
-        let patience = if start == GroupStart::Latest { Patience::Wait } else { Patience::None };
-        let logs =
-            self.broker.logs().describe(new.iter().flat_map(|topic| topic.partition_names()).collect(), patience).await;
+        let leader_wait = if start == GroupStart::Latest { LeaderWait::Full } else { LeaderWait::Brief };
+        let logs = self
+            .broker
+            .logs()
+            .describe(new.iter().flat_map(|topic| topic.partition_names()).collect(), leader_wait)
+            .await;
         let mut starts = Vec::new();
         for (topic, at) in new.iter().flat_map(|topic| topic.partition_names().map(|at| (topic.id, at))) {
             let log = logs.get(&at);
@@ -379,4 +382,26 @@ fn positions(cursor: &GroupCursor) -> Vec<Position> {
         leader_epoch: at.leader_epoch,
     };
     cursor.positions.iter().map(position).collect()
+}
+
+impl Gateway {
+    /// The partition whose leader coordinates a group. The topic with the groups' state is created at the first use.
+    async fn coordinator(&self, group: &GroupId) -> Result<PartitionRef, Error> {
+        if self.is_draining() {
+            return Err(Error::Draining);
+        }
+        let topic = self.internal_topic(GroupCoordinator::TOPIC).await?;
+        Ok(PartitionRef::new(&topic, PartitionIndex::new(group.partition(topic.partition_count()))))
+    }
+
+    /// The partitions of all coordinators.
+    pub(super) fn coordinators(&self) -> Vec<PartitionRef> {
+        let Ok(topic) = self.broker.topic(OFFSETS_TOPIC) else { return Vec::new() };
+        (0..topic.partition_count()).map(|index| PartitionRef::new(&topic, PartitionIndex::new(index))).collect()
+    }
+}
+
+/// The error for a reply that does not belong to its call.
+fn unexpected() -> Error {
+    Error::Internal("a coordinator has given the reply of another call".to_owned())
 }

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tidegate_types::{GroupId, Offset, TopicName, TopicPartition};
 
-use crate::error::Error;
+use crate::error::{CommitError, Error};
 use crate::gateway::Gateway;
 use crate::gateway::topics::violation;
-use crate::groups::{CommitError, OffsetCommit};
+use crate::groups::OffsetCommit;
 use crate::subscription::{OffsetReset, StartPosition, resolve};
 
 /// Partitions of one reset. Their offsets are written as one batch.
@@ -66,7 +66,7 @@ impl Gateway {
             for open in self.broker.logs().open(&Vec::from_iter(topic.partition_names())).await {
                 let open = open?;
                 let earliest = open.log_start();
-                let latest = open.marks().known_end().ok_or(Error::LeaderUnavailable)?;
+                let latest = open.offsets().known_end().ok_or(Error::LeaderUnavailable)?;
                 let before = committed.get(open.id());
                 let within = |offset: u64| Offset::new(offset).unwrap_or(latest).min(latest).max(earliest);
                 let after = match to {

@@ -11,9 +11,9 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::error::Error;
 use crate::faults::Availability;
-use crate::forward::{LogStates, Patience};
+use crate::forward::{LeaderWait, LogStates};
 use crate::gateway::Gateway;
-use crate::gateway::groups::lag::{GroupPositions, Positions, STATS_TIMEOUT};
+use crate::gateway::groups::lag::{GroupPositions, NextOffsets, STATS_TIMEOUT};
 use crate::groups::{GroupDescription, GroupSummary};
 use crate::metadata::image::Topic;
 use crate::rates::{GroupPace, GroupReading, GroupView, Rates, Readers, TopicReaders};
@@ -47,7 +47,7 @@ pub struct GroupOverview {
     /// The partitions that the lag lacks, because they are not available.
     pub unavailable_partitions: usize,
     /// For each topic, the positions that have a lag.
-    positions: BTreeMap<TopicName, Positions>,
+    positions: BTreeMap<TopicName, NextOffsets>,
 }
 
 impl GroupOverview {
@@ -87,7 +87,7 @@ impl Gateway {
         let logs = self
             .broker
             .logs()
-            .describe(topics.iter().flat_map(|topic| topic.partition_names()).collect(), Patience::None)
+            .describe(topics.iter().flat_map(|topic| topic.partition_names()).collect(), LeaderWait::Brief)
             .await;
         let overview = |topic: &Arc<Topic>| {
             let rates = self.broker.rates().current_rates(Some(topic.id));
@@ -219,7 +219,7 @@ impl Gateway {
 }
 
 /// Adds the available partitions to `sums`.
-fn add_positions(sums: &mut GroupReading, topic: &TopicName, positions: &Positions, logs: &LogStates) {
+fn add_positions(sums: &mut GroupReading, topic: &TopicName, positions: &NextOffsets, logs: &LogStates) {
     for &(partition, next) in positions {
         let Ok(log) = logs.of(topic, partition) else { continue };
         sums.add(next, log.high_watermark, log.unread(next));

@@ -13,9 +13,10 @@ use uuid::Uuid;
 
 use super::Gateway;
 use super::description::{EnsureOutcome, NewTopic, PartitionDescription, TopicChange, TopicDescription};
+use crate::coordinator::InternalTopic;
 use crate::error::{Difference, Error, Violation};
 use crate::faults::Availability;
-use crate::forward::{LogState, LogStates, Patience};
+use crate::forward::{LeaderWait, LogState, LogStates};
 use crate::metadata::command::{Command, CommandRejection};
 use crate::metadata::image::{MetadataImage, Topic};
 use crate::metadata::placement::Placement;
@@ -200,12 +201,8 @@ impl Gateway {
     }
 
     /// An internal topic, which is created if it is missing.
-    pub(super) async fn internal_topic(
-        &self,
-        name: &str,
-        partitions: u32,
-        config: &[(&str, &str)],
-    ) -> Result<Arc<Topic>, Error> {
+    pub(super) async fn internal_topic(&self, topic: InternalTopic) -> Result<Arc<Topic>, Error> {
+        let InternalTopic { name, partitions, config } = topic;
         if let Ok(topic) = self.broker.topic(name) {
             return Ok(topic);
         }
@@ -249,7 +246,7 @@ impl Gateway {
     /// [`Error::TopicNotFound`].
     pub async fn describe_topic(&self, name: &str) -> Result<TopicDescription, Error> {
         let topic = self.topic(name)?;
-        let logs = self.broker.logs().describe(topic.partition_names().collect(), Patience::None).await;
+        let logs = self.broker.logs().describe(topic.partition_names().collect(), LeaderWait::Brief).await;
         let partitions = (0..topic.partition_count())
             .map(|index| self.describe_partition(&topic, PartitionIndex::new(index), &logs));
         let partitions = partitions.collect();

@@ -3,17 +3,14 @@
 //! A key begins with its record type, a value with its version. A null value deletes the entry. Kafka's schemas are the
 //! files `OffsetCommit*.json` and `ConsumerGroup*.json` in its module `group-coordinator`.
 
-mod wire;
-
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidegate_types::{GroupId, LeaderEpoch, MemberId, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
+use tidegate_types::{Assignor, GroupId, LeaderEpoch, MemberId, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
 
-pub(crate) use self::wire::WireError;
-use self::wire::{Reader, Writer};
-use super::assignor::{Assignment, Assignor};
+use super::assignor::Assignment;
 pub(crate) use super::state::GroupRecord;
-use super::state::{AwaitedTopic, AwaitedTopics, CommittedOffset, Ownership, Subscription};
+use super::state::{AwaitedTopic, AwaitedTopics, CommittedOffset, GroupSubscription, Ownership};
+use crate::coordinator::wire::{Reader, WireError, Writer};
 use crate::security::principal::Principal;
 
 /// Kafka's numbers of record types.
@@ -230,7 +227,7 @@ fn decode_offset(mut value: Reader<'_>) -> Result<CommittedOffset, WireError> {
     })
 }
 
-fn encode_subscription(subscription: &Subscription) -> Vec<u8> {
+fn encode_subscription(subscription: &GroupSubscription) -> Vec<u8> {
     let mut value = Writer::new(VERSION);
     value.compact_string(subscription.instance_id.as_deref());
     value.compact_string(subscription.rack.as_deref());
@@ -254,7 +251,7 @@ fn encode_subscription(subscription: &Subscription) -> Vec<u8> {
     value.finish()
 }
 
-fn decode_subscription(mut value: Reader<'_>) -> Result<Subscription, WireError> {
+fn decode_subscription(mut value: Reader<'_>) -> Result<GroupSubscription, WireError> {
     let text = |text: Option<&str>| text.map(str::to_owned);
     let instance_id = text(value.compact_string()?);
     let rack = text(value.compact_string()?);
@@ -281,7 +278,7 @@ fn decode_subscription(mut value: Reader<'_>) -> Result<Subscription, WireError>
         }
         Ok(())
     })?;
-    Ok(Subscription {
+    Ok(GroupSubscription {
         instance_id,
         rack,
         client_id,

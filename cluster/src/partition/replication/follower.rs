@@ -31,7 +31,7 @@ use crate::faults::FaultKind;
 use crate::metadata::evidence::LogTip;
 use crate::partition::mailbox::{Message, SyncedAppend};
 use crate::partition::role::{Assignment, ReplicaProgress, RoleChange};
-use crate::partition::{Partition, PartitionOffsets};
+use crate::partition::{LatestRole, Partition, PartitionOffsets};
 use crate::peer::replication::{KnownOffsets, LogEnds, ReplicaCall, ReplicaRequest, ReplicaResponse, Trouble};
 
 /// The first pause after a failed call.
@@ -73,8 +73,8 @@ impl Partition {
     /// Starts to copy the log of the assigned leader when the role has begun. The copying from an earlier leader goes
     /// on until then.
     pub(crate) fn follow(self: &Arc<Self>, assignment: &Assignment) {
-        let mut current = self.follower.lock();
-        if !current.as_ref().is_none_or(|(role, _)| assignment.role.is_later_than(*role)) {
+        let mut current = self.latest_role.lock();
+        if !current.as_ref().is_none_or(|latest| assignment.role.is_later_than(latest.role)) {
             return;
         }
         let follower = match assignment.role {
@@ -85,7 +85,7 @@ impl Partition {
             }
             _ => None,
         };
-        let earlier = current.take().and_then(|(_, task)| task);
+        let earlier = current.take().and_then(|latest| latest.follower);
         let role = assignment.role;
         let mut offsets = self.watch();
         let task = (earlier.is_some() || follower.is_some()).then(|| {
@@ -98,7 +98,7 @@ impl Partition {
                 }
             }))
         });
-        *current = Some((assignment.role, task));
+        *current = Some(LatestRole { role, follower: task });
         self.reporter.clear(FaultKind::ReplicaDiverged);
     }
 }
@@ -168,7 +168,7 @@ impl Follower {
         let mut lacks_producers = self.partition()?.is_out_of_sync();
         loop {
             // The next report may make this replica join the in-sync replicas.
-            if lacks_producers && self.partition()?.marks().log_end.get() >= known.high_watermark {
+            if lacks_producers && self.partition()?.offsets().log_end.get() >= known.high_watermark {
                 self.copy_producers().await?;
                 lacks_producers = false;
             }
@@ -237,7 +237,7 @@ impl Follower {
 
     /// Copies the next batches. Returns whether the log has skipped offsets.
     async fn fetch(&self, known: &mut KnownOffsets, trouble: Option<Trouble>) -> Result<bool, FollowError> {
-        let PartitionOffsets { log_end, synced_end, role, .. } = self.partition()?.marks();
+        let PartitionOffsets { log_end, synced_end, role, .. } = self.partition()?.offsets();
         // The log may have the records of a later epoch, which this leader must not count.
         if role.epoch() != Some(self.epoch) {
             return Err(FollowError::NotLeading);

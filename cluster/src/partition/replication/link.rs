@@ -34,29 +34,33 @@ const RECEIVED_BYTES_MAX: u32 = 64 << 20;
 /// The session of a call has ended without its result.
 #[derive(Debug, thiserror::Error)]
 #[error("the session with the leader has ended")]
-pub(crate) struct Interrupted;
+pub(super) struct Interrupted;
 
 /// The result of a call.
 #[derive(Debug)]
-pub(crate) struct Received {
-    pub(crate) response: ReplicaResponse,
+pub(super) struct Received {
+    pub(super) response: ReplicaResponse,
     /// Stored batches.
-    pub(crate) batches: Bytes,
+    pub(super) batches: Bytes,
     /// Counts the batches towards the node's limit. Drop it when they are written.
-    pub(crate) memory: OwnedSemaphorePermit,
+    pub(super) memory: OwnedSemaphorePermit,
 }
 
-type Call = (ReplicaRequest, oneshot::Sender<Received>);
+#[derive(Debug)]
+struct Call {
+    request: ReplicaRequest,
+    reply: oneshot::Sender<Received>,
+}
 
 /// The way to one leader.
 #[derive(Debug, Clone)]
-pub(crate) struct Link(mpsc::Sender<Call>);
+pub(super) struct Link(mpsc::Sender<Call>);
 
 impl Link {
     /// Makes a call. A fetch returns only when the leader has something to tell.
-    pub(crate) async fn call(&self, request: ReplicaRequest) -> Result<Received, Interrupted> {
+    pub(super) async fn call(&self, request: ReplicaRequest) -> Result<Received, Interrupted> {
         let (reply, result) = oneshot::channel();
-        self.0.send((request, reply)).await.map_err(|_| Interrupted)?;
+        self.0.send(Call { request, reply }).await.map_err(|_| Interrupted)?;
         result.await.map_err(|_| Interrupted)
     }
 }
@@ -75,9 +79,15 @@ struct Shared {
 #[derive(Debug)]
 pub(crate) struct Links {
     shared: Shared,
-    links: Mutex<BTreeMap<NodeId, (Link, AbortOnDropHandle<()>)>>,
+    links: Mutex<BTreeMap<NodeId, OpenLink>>,
     /// When each throttled reassignment may copy again, by its id.
     throttled_until: Mutex<BTreeMap<u64, Instant>>,
+}
+
+#[derive(Debug)]
+struct OpenLink {
+    link: Link,
+    _task: AbortOnDropHandle<()>,
 }
 
 impl Links {
@@ -103,17 +113,18 @@ impl Links {
     }
 
     /// The link to a leader.
-    pub(crate) fn to(&self, leader: NodeId) -> Link {
+    pub(super) fn to(&self, leader: NodeId) -> Link {
         let start = || {
             let (sender, calls) = mpsc::channel(EXCHANGE_CALLS_MAX);
-            (Link(sender), AbortOnDropHandle::new(tokio::spawn(self.shared.clone().run(leader, calls))))
+            let task = tokio::spawn(self.shared.clone().run(leader, calls));
+            OpenLink { link: Link(sender), _task: AbortOnDropHandle::new(task) }
         };
-        self.links.lock().entry(leader).or_insert_with(start).0.clone()
+        self.links.lock().entry(leader).or_insert_with(start).link.clone()
     }
 
     /// The pause after `bytes` of a partition were copied. There is one only while a throttled reassignment fills a new
     /// replica.
-    pub(crate) fn throttle(&self, id: &TopicPartition, bytes: usize) -> impl Future<Output = ()> + use<> {
+    pub(super) fn throttle(&self, id: &TopicPartition, bytes: usize) -> impl Future<Output = ()> + use<> {
         let image = &self.shared.metadata.borrow().image;
         let me = self.shared.node.node_id;
         let state = image.topic(id.topic.as_str()).and_then(|topic| topic.partition(id.partition));
@@ -172,12 +183,12 @@ impl Shared {
                 },
                 Some(response) = exchanges.next() => self.deliver(&response?, &mut waiting).await?,
             }
-            let number = |((request, reply), number): (Call, u64)| {
+            let number = |(Call { request, reply }, number): (Call, u64)| {
                 waiting.insert(number, reply);
                 (number, request)
             };
             let calls: Vec<_> =
-                new.into_iter().filter(|(_, reply)| !reply.is_closed()).zip(&mut numbers).map(number).collect();
+                new.into_iter().filter(|call| !call.reply.is_closed()).zip(&mut numbers).map(number).collect();
             if !calls.is_empty() || (exchanges.is_empty() && !waiting.is_empty()) {
                 let client = self.client(leader)?;
                 let body = json(&Exchange { session, calls });

@@ -4,8 +4,8 @@ mod model;
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
+use tidegate_types::Assignor;
 
-use super::Assignor;
 use model::{Group, Slot};
 
 /// Changes of a group, and the assignment that they lead to.

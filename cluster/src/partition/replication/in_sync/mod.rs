@@ -42,7 +42,7 @@ pub(crate) struct Proposal {
 
 /// The offsets of the leader's log.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct LeaderMarks {
+pub(crate) struct OwnOffsets {
     pub(crate) high_watermark: Offset,
     /// The end of the log when the epoch began.
     pub(crate) role_start: Offset,
@@ -53,7 +53,7 @@ pub(crate) struct LeaderMarks {
 
 /// What a leader knows about all its followers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct FollowerMarks {
+pub(crate) struct FollowerOffsets {
     /// The smallest end of their logs.
     pub(crate) slowest_end: Offset,
     /// The followers that may be elected have deleted the records before this offset.
@@ -63,12 +63,11 @@ pub(crate) struct FollowerMarks {
 }
 
 #[derive(Debug, Clone, Copy, Default)]
-struct Follower {
+struct FollowerState {
     is_in_sync: bool,
     /// Whether a proposal adds it.
     is_joining: bool,
-    /// The ends of its log, and the metadata entry that had put its node online when it reported them.
-    reported: Option<(LogEnds, u64)>,
+    reported: Option<Reported>,
     /// Whether it has made no progress since it was proposed to leave. Its last report may still reach a high watermark
     /// that cannot move.
     is_stuck: bool,
@@ -76,13 +75,28 @@ struct Follower {
     is_full: bool,
     /// It has deleted the records before this offset.
     log_start: u64,
-    /// A start and an end of the leader's log that it has not both reached, and since when.
-    behind: Option<((u64, Offset), Instant)>,
+    behind: Option<Behind>,
 }
 
-impl Follower {
+/// A start and an end of the leader's log that a follower has not both reached.
+#[derive(Debug, Clone, Copy)]
+struct Behind {
+    log_start: u64,
+    log_end: Offset,
+    since: Instant,
+}
+
+/// A follower's latest report.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Reported {
+    ends: LogEnds,
+    /// The metadata entry that had put its node online at that time.
+    online_since: u64,
+}
+
+impl FollowerState {
     fn end(&self, durability: Durability) -> Offset {
-        self.reported.map_or(Offset::ZERO, |(ends, _)| counted(ends, durability))
+        self.reported.map_or(Offset::ZERO, |reported| counted(reported.ends, durability))
     }
 }
 
@@ -96,7 +110,7 @@ fn counted(ends: LogEnds, durability: Durability) -> Offset {
 /// The followers of one leader in one epoch.
 #[derive(Debug, Default)]
 pub(crate) struct InSync {
-    followers: BTreeMap<NodeId, Follower>,
+    followers: BTreeMap<NodeId, FollowerState>,
     in_sync_min: usize,
     partition_epoch: u32,
     is_unconfirmed: bool,
@@ -114,7 +128,7 @@ impl InSync {
             let known = self.followers.get(node).copied().unwrap_or_default();
             (
                 *node,
-                Follower {
+                FollowerState {
                     is_in_sync: assignment.in_sync.contains(node),
                     is_joining: known.is_joining && self.has_proposed,
                     ..known
@@ -130,22 +144,25 @@ impl InSync {
     /// Takes the ends that a follower has reported. A node that is no replica changes nothing.
     pub(crate) fn report(
         &mut self,
-        (node, online_since): OnlineNode,
+        OnlineNode { node, online_since }: OnlineNode,
         FollowerReport { ends, log_start, is_full }: FollowerReport,
     ) {
         if let Some(follower) = self.followers.get_mut(&node) {
-            follower.is_stuck &= follower.reported == Some((ends, online_since)) && log_start <= follower.log_start;
-            follower.reported = Some((ends, online_since));
+            let reported = Some(Reported { ends, online_since });
+            follower.is_stuck &= follower.reported == reported && log_start <= follower.log_start;
+            follower.reported = reported;
             follower.log_start = log_start;
             follower.is_full = is_full;
         }
     }
 
     /// A follower that has reported nothing yet is taken to end at `role_start`.
-    pub(crate) fn marks(&self, durability: Durability, role_start: Offset) -> Option<FollowerMarks> {
-        let end = |follower: &Follower| follower.reported.map_or(role_start, |(ends, _)| counted(ends, durability));
+    pub(crate) fn offsets(&self, durability: Durability, role_start: Offset) -> Option<FollowerOffsets> {
+        let end = |follower: &FollowerState| {
+            follower.reported.map_or(role_start, |reported| counted(reported.ends, durability))
+        };
         let log_start = self.electable().map(|(_, follower)| follower.log_start).min().unwrap_or(u64::MAX);
-        Some(FollowerMarks {
+        Some(FollowerOffsets {
             slowest_end: self.followers.values().map(end).min()?,
             log_start,
             partition_epoch: self.partition_epoch,
@@ -158,7 +175,7 @@ impl InSync {
     }
 
     /// The followers that the controller may elect.
-    fn electable(&self) -> impl Iterator<Item = (&NodeId, &Follower)> {
+    fn electable(&self) -> impl Iterator<Item = (&NodeId, &FollowerState)> {
         self.followers.iter().filter(|(_, follower)| follower.is_in_sync || follower.is_joining)
     }
 
@@ -193,7 +210,7 @@ impl InSync {
         &mut self,
         review: Review<'_>,
         durability: Durability,
-        own: LeaderMarks,
+        own: OwnOffsets,
     ) -> (Option<Proposal>, Option<Instant>) {
         if self.followers.is_empty() || self.has_proposed {
             return (None, None);
@@ -213,17 +230,17 @@ impl InSync {
         let mut have_floor = true;
         for (node, follower) in &mut self.followers {
             let end = follower.end(durability);
-            let lacks = |((log_start, log_end), _): &((u64, Offset), Instant)| {
-                follower.log_start < *log_start || end < *log_end
-            };
-            let behind = follower.behind.filter(lacks).or(Some(((self.log_start, own.log_end), now)).filter(lacks));
+            let lacks = |behind: &Behind| follower.log_start < behind.log_start || end < behind.log_end;
+            let present = Behind { log_start: self.log_start, log_end: own.log_end, since: now };
+            let behind = follower.behind.filter(lacks).or(Some(present).filter(lacks));
             follower.behind = behind.filter(|_| follower.is_in_sync);
 
-            let deadline = follower.behind.map(|(_, since)| since + published.image.controller_config.replica_lag_max);
+            let deadline =
+                follower.behind.map(|behind| behind.since + published.image.controller_config.replica_lag_max);
             let lags = deadline.is_some_and(|deadline| deadline <= now);
             let online = follower
                 .reported
-                .map(|(_, since)| since)
+                .map(|reported| reported.online_since)
                 .filter(|since| published.image.online_since(*node) == Some(*since));
             if lags || (follower.is_in_sync && follower.is_full && staying > self.in_sync_min) {
                 follower.is_stuck = lags;
@@ -234,7 +251,7 @@ impl InSync {
                 have_floor &= follower.reported.is_some() && end >= own.role_start;
             } else if let Some(since) = online.filter(|_| !follower.is_stuck && !follower.is_full && end >= complete) {
                 follower.is_joining = true;
-                proposal.joining.push((*node, since));
+                proposal.joining.push(OnlineNode { node: *node, online_since: since });
             }
         }
 
@@ -263,6 +280,7 @@ impl Proposals {
     /// `floor` is the tip of the log at [`Proposal::confirmed`].
     pub(crate) fn add(&self, partition: PartitionId, proposal: Proposal, floor: Option<LogTip>) {
         let Proposal { partition_epoch, leaving, joining, .. } = proposal;
+        let joining = joining.into_iter().map(|online| (online.node, online.online_since)).collect();
         let change = InSyncChange { partition, partition_epoch, leaving, joining, floor };
         self.waiting.lock().insert(partition, change);
         self.added.notify_one();

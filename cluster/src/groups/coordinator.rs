@@ -1,8 +1,6 @@
 //! All groups of one partition of `__consumer_offsets`, and the time limits of their members. No I/O: [`Step`] has the
 //! time and collects the records to write.
 
-mod idle;
-
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,24 +12,20 @@ use tokio::time::Instant;
 use super::cursor::CursorPosition;
 use super::holdings::Holdings;
 use super::log_record::GroupRecord;
-use super::member_state::{MemberState, OwnedPartition, Position, ResumeAt, Silence};
-use super::membership::{GroupChange, MemberError, Presented};
-use super::state::{Group, Subscription, has, partitions};
+use super::member_state::{MemberState, MemberTimeout, OwnedPartition, Position, ResumeAt};
+use super::membership::{GroupChange, MemberEpoch};
+use super::state::{Group, GroupSubscription, Ownership, has, partitions};
+use crate::error::MemberError;
 use crate::metadata::image::{MetadataImage, Topic};
+use crate::metadata::version;
 
-/// The time of some operations, and the records that they have made. They are written together.
-#[derive(Debug)]
-pub(crate) struct Step {
-    pub(crate) now: Instant,
-    pub(crate) wall: Timestamp,
-    pub(crate) records: Vec<(GroupId, GroupRecord)>,
-}
+pub(super) type Step = crate::coordinator::Step<(GroupId, GroupRecord)>;
 
 /// The groups, as if all records of the current [`Step`] were written.
 #[derive(Debug, Default)]
-pub(crate) struct Coordinator {
+pub(crate) struct GroupCoordinator {
     pub(super) groups: BTreeMap<GroupId, Group>,
-    sessions: HashMap<(GroupId, MemberId), Session>,
+    sessions: HashMap<(GroupId, MemberId), MemberSession>,
     pub(super) holdings: Holdings,
     pub(super) image: Arc<MetadataImage>,
     names: HashMap<TopicId, TopicName>,
@@ -51,7 +45,7 @@ const STALL: Duration = Duration::from_secs(5);
 
 /// The time limit of a member, and the way to wake its waiting request.
 #[derive(Debug)]
-struct Session {
+struct MemberSession {
     deadline: Instant,
     /// When to write that the member is idle, unless it gets records before.
     idle_at: Option<Instant>,
@@ -65,16 +59,16 @@ struct Session {
     seen: watch::Receiver<()>,
 }
 
-impl Session {
-    fn begin(now: Instant, subscription: &Subscription) -> Self {
+impl MemberSession {
+    fn begin(now: Instant, subscription: &GroupSubscription) -> Self {
         let (news, seen) = watch::channel(());
         Self { deadline: now + session_timeout(subscription), idle_at: None, call: 0, is_inherited: false, news, seen }
     }
 }
 
-impl Coordinator {
+impl GroupCoordinator {
     /// Applies a record of the log, which was written at `written`.
-    pub(crate) fn replay(&mut self, group: GroupId, record: &GroupRecord, written: Timestamp) {
+    pub(crate) fn apply(&mut self, group: GroupId, record: &GroupRecord, written: Timestamp) {
         let state = self.groups.entry(group).or_default();
         state.apply(record);
         state.note_time(record, written);
@@ -94,8 +88,8 @@ impl Coordinator {
             .groups
             .iter()
             .flat_map(|(id, group)| group.subscriptions.iter().map(move |(member, to)| (id, member, to)));
-        let session = |(group, member, subscription): (&GroupId, &MemberId, &Subscription)| {
-            let mut session = Session { is_inherited: true, ..Session::begin(now, subscription) };
+        let session = |(group, member, subscription): (&GroupId, &MemberId, &GroupSubscription)| {
+            let mut session = MemberSession { is_inherited: true, ..MemberSession::begin(now, subscription) };
             if self.may_be_processing(group, member) {
                 session.deadline = session.deadline.max(now + millis(subscription.max_poll_interval_ms));
             }
@@ -162,7 +156,7 @@ impl Coordinator {
         self.next_check = earliest.map(|at| at.max(step.now + CHECK_INTERVAL));
     }
 
-    /// When [`Coordinator::expire`] has to be called next.
+    /// When [`GroupCoordinator::expire`] has to be called next.
     pub(crate) fn next_check(&self) -> Option<Instant> {
         self.next_check.into_iter().chain(self.next_cleaning).min()
     }
@@ -176,8 +170,8 @@ impl Coordinator {
         &mut self,
         step: &mut Step,
         (group, member): (&GroupId, &MemberId),
-        presented: Option<Presented>,
-        subscription: &Subscription,
+        presented: Option<MemberEpoch>,
+        subscription: &GroupSubscription,
         starts: &[(Position, TopicName)],
     ) -> Result<MemberState, MemberError> {
         if presented.is_none() && self.groups.get(group).is_some_and(|group| group.has_joined(member, subscription)) {
@@ -200,10 +194,10 @@ impl Coordinator {
         })?;
         if presented.is_none() {
             // A waiting poll of another client with this name ends, before it returns records.
-            self.sessions.insert((group.clone(), member.clone()), Session::begin(step.now, subscription));
+            self.sessions.insert((group.clone(), member.clone()), MemberSession::begin(step.now, subscription));
             self.set_idle(step, group, member, true);
         }
-        self.silence(step, group, member, Silence::Session { wait: Duration::ZERO });
+        self.set_timeout(step, group, member, MemberTimeout::Session { wait: Duration::ZERO });
         self.member_state(step.now, group, member, Vec::new())
     }
 
@@ -215,7 +209,7 @@ impl Coordinator {
         &mut self,
         step: &mut Step,
         (group, member): (&GroupId, &MemberId),
-        presented: Presented,
+        presented: MemberEpoch,
         (acknowledged, resume_at): (&[Position], ResumeAt<'_>),
         wait: Duration,
     ) -> Result<MemberState, MemberError> {
@@ -240,7 +234,7 @@ impl Coordinator {
             }
             change.call(member, presented)
         })?;
-        self.silence(step, group, member, Silence::Session { wait });
+        self.set_timeout(step, group, member, MemberTimeout::Session { wait });
         if let Some(session) = self.sessions.get_mut(&(group.clone(), member.clone())) {
             session.call += 1;
             session.seen = session.news.subscribe();
@@ -259,7 +253,7 @@ impl Coordinator {
         group: &GroupId,
         member: &MemberId,
         call: u64,
-        silence: Silence,
+        timeout: MemberTimeout,
     ) -> Result<(), MemberError> {
         let session = self
             .sessions
@@ -268,9 +262,9 @@ impl Coordinator {
         let session =
             session.filter(|_| !self.is_held(group, member)).ok_or_else(|| MemberError::Unknown(member.clone()))?;
         // A poll that began under the previous coordinator has a number of that one.
-        let is_inherited_poll = session.is_inherited && silence == Silence::Processing;
+        let is_inherited_poll = session.is_inherited && timeout == MemberTimeout::Processing;
         if session.call == call || is_inherited_poll {
-            self.silence(step, group, member, silence);
+            self.set_timeout(step, group, member, timeout);
         }
         Ok(())
     }
@@ -286,20 +280,20 @@ impl Coordinator {
     }
 
     /// Sets how long a member may be silent from now on.
-    fn silence(&mut self, step: &mut Step, group: &GroupId, member: &MemberId, silence: Silence) {
+    fn set_timeout(&mut self, step: &mut Step, group: &GroupId, member: &MemberId, timeout: MemberTimeout) {
         let Some(subscription) = self.groups.get(group).and_then(|group| group.subscriptions.get(member)) else {
             return;
         };
-        let allowed = match silence {
-            Silence::Session { wait } => session_timeout(subscription) + wait,
-            Silence::Processing => millis(subscription.max_poll_interval_ms),
+        let allowed = match timeout {
+            MemberTimeout::Session { wait } => session_timeout(subscription) + wait,
+            MemberTimeout::Processing => millis(subscription.max_poll_interval_ms),
         };
         if let Some(session) = self.sessions.get_mut(&(group.clone(), member.clone())) {
             session.deadline = step.now + allowed;
             session.is_inherited = false;
             self.next_check = Some(self.next_check.map_or(session.deadline, |at| at.min(session.deadline)));
         }
-        self.note_silence(step, group, member, silence);
+        self.note_timeout(step, group, member, timeout);
     }
 
     /// Ends a member, but keeps its share of the partitions for its session timeout. Returns whether it was there.
@@ -309,7 +303,7 @@ impl Coordinator {
             // Ends the waiting requests of the member.
             session.news = watch::Sender::new(());
         }
-        self.silence(step, group, member, Silence::Session { wait: Duration::ZERO });
+        self.set_timeout(step, group, member, MemberTimeout::Session { wait: Duration::ZERO });
         is_known
     }
 
@@ -321,10 +315,10 @@ impl Coordinator {
     pub(crate) fn take_over(
         &mut self,
         step: &mut Step,
-        ids: (&GroupId, &MemberId),
-        to: &Subscription,
+        (group, member): (&GroupId, &MemberId),
+        to: &GroupSubscription,
     ) -> Result<(), MemberError> {
-        self.change(ids.0, step, |change| change.take_over(ids.1, to))
+        self.change(group, step, |change| change.take_over(member, to))
     }
 
     /// Removes a member. Returns whether it was there.
@@ -398,7 +392,7 @@ impl Coordinator {
             Some(OwnedPartition { id, topic, partition, committed })
         });
         Ok(MemberState {
-            presented: Presented { epoch: ownership.epoch, revocation: ownership.revocation },
+            presented: MemberEpoch { epoch: ownership.epoch, revocation: ownership.revocation },
             owned: owned.collect(),
             rejected,
             news: Some(session.news.subscribe()),
@@ -409,10 +403,71 @@ impl Coordinator {
     }
 }
 
-fn session_timeout(subscription: &Subscription) -> Duration {
+fn session_timeout(subscription: &GroupSubscription) -> Duration {
     millis(subscription.session_timeout_ms)
 }
 
 fn millis(millis: i32) -> Duration {
     Duration::from_millis(u64::try_from(millis).unwrap_or(0))
+}
+
+/// A member is idle if it has got no records for this long after a call. So the polls of a busy member cause no further
+/// writes.
+const IDLE_AFTER: Duration = Duration::from_secs(2);
+
+/// Keeps in the log whether a member may be processing records. The next coordinator takes the member's time limit from
+/// that.
+impl GroupCoordinator {
+    /// Whether the log allows that the member is processing the records of a poll.
+    fn may_be_processing(&self, group: &GroupId, member: &MemberId) -> bool {
+        let ownership = self.groups.get(group).and_then(|group| group.ownerships.get(member));
+        ownership.is_some_and(|ownership| !ownership.is_idle && !ownership.is_held())
+    }
+
+    /// Writes at once that a member has got records. That it has none is written after [`IDLE_AFTER`].
+    fn note_timeout(&mut self, step: &mut Step, group: &GroupId, member: &MemberId, timeout: MemberTimeout) {
+        let may_be_processing = self.may_be_processing(group, member);
+        let Some(session) = self.sessions.get_mut(&(group.clone(), member.clone())) else { return };
+
+        if timeout == MemberTimeout::Processing {
+            session.idle_at = None;
+            self.set_idle(step, group, member, false);
+        } else if may_be_processing {
+            let idle_at = *session.idle_at.get_or_insert(step.now + IDLE_AFTER);
+            self.next_check = Some(self.next_check.map_or(idle_at, |at| at.min(idle_at)));
+        }
+    }
+
+    /// Writes which members have become idle.
+    fn note_idle_members(&mut self, step: &mut Step) {
+        let mut idle = Vec::new();
+        for (names, session) in &mut self.sessions {
+            if session.idle_at.take_if(|at| *at <= step.now).is_some() {
+                idle.push(names.clone());
+            }
+        }
+
+        for (group, member) in idle {
+            self.set_idle(step, &group, &member, true);
+        }
+    }
+
+    /// No partition moves, so this does without [`GroupCoordinator::change`], which would look at all members of the
+    /// group.
+    fn set_idle(&mut self, step: &mut Step, id: &GroupId, member: &MemberId, is_idle: bool) {
+        // An older program would leave the mark on a member that gets records.
+        if is_idle && self.image.cluster_version < version::OWNERS {
+            return;
+        }
+        let Some(group) = self.groups.get_mut(id) else { return };
+        let Some(ownership) = group.ownerships.get(member).filter(|ownership| ownership.is_idle != is_idle) else {
+            return;
+        };
+
+        let record =
+            GroupRecord::Ownership { member: member.clone(), value: Some(Ownership { is_idle, ..ownership.clone() }) };
+        group.apply(&record);
+        group.note_time(&record, step.wall);
+        step.records.push((id.clone(), record));
+    }
 }
