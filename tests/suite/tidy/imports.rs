@@ -141,8 +141,23 @@ impl Modules {
         uses
     }
 
-    fn circles(&self) -> Vec<Circle> {
-        let uses = self.uses();
+    /// The uses between modules with the same parent. Each module counts with all files in its folder.
+    fn uses_of_siblings(&self) -> Uses {
+        let from_root = |at: usize| {
+            let ancestors = std::iter::successors(Some(at), |at| (*at > 0).then(|| self.0[*at].parent));
+            Vec::from_iter(ancestors).into_iter().rev()
+        };
+
+        let mut uses = Uses::new();
+        for ((user, used), names) in self.uses() {
+            if let Some(siblings) = from_root(user).zip(from_root(used)).find(|(user, used)| user != used) {
+                uses.entry(siblings).or_default().extend(names);
+            }
+        }
+        uses
+    }
+
+    fn circles(&self, uses: &Uses) -> Vec<Circle> {
         let reachable = |from: usize| {
             let mut reached = BTreeSet::new();
             let mut open = vec![from];
@@ -178,7 +193,8 @@ pub(super) fn circles(
     sources
         .keys()
         .filter(|path| is_root(path))
-        .flat_map(|root| Modules::new(root, sources, &files_of).circles())
+        .map(|root| Modules::new(root, sources, &files_of))
+        .flat_map(|modules| modules.circles(&modules.uses()))
         .collect()
 }
 
@@ -200,4 +216,14 @@ pub(super) fn mentions(
         }
     }
     mentions
+}
+
+/// The circles between modules with the same parent, in the crate at `root`.
+pub(super) fn circles_of_siblings(
+    root: &str,
+    sources: &BTreeMap<String, String>,
+    files_of: impl Fn(&str, &str) -> [String; 2],
+) -> Vec<Circle> {
+    let modules = Modules::new(root, sources, files_of);
+    modules.circles(&modules.uses_of_siblings())
 }

@@ -60,3 +60,24 @@ fn modules_use_only_lower_layers() {
         assert!(found.iter().any(|complaint| complaint.starts_with(file)), "{line}: {found:?}");
     }
 }
+
+/// Two folders can use each other although no two of their files do.
+#[test]
+fn modules_within_a_layer_have_no_circles() {
+    let circles = |folder: &str, sources: &BTreeMap<String, String>| {
+        let found = imports::circles_of_siblings(&format!("{folder}lib.rs"), sources, module_files);
+        Vec::from_iter(found.iter().map(ToString::to_string))
+    };
+    let made_up = [
+        ("lib", "mod a; mod b;"),
+        ("a/mod", "mod c; use crate::b::B;"),
+        ("a/c", "struct C;"),
+        ("b", "use crate::a::c::C; struct B;"),
+    ];
+    let made_up = made_up.map(|(name, text)| (format!("api/src/{name}.rs"), text.to_owned())).into();
+    assert_eq!(circles("api/src/", &made_up).len(), 1, "the rule can fail");
+
+    let mut sources = sources();
+    sources.retain(|path, _| !is_test(path));
+    assert_none(&LAYERED.map(|folder| circles(folder, &sources)).concat());
+}
