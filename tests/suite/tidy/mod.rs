@@ -20,7 +20,7 @@ use size::{FILE_LINES, FUNCTION_LINES, LINE_COLUMNS, folder_complaints, large, r
 use source::Code;
 
 /// The folder of each crate, and which others it may use. A crate is called after the last part of its folder.
-const CRATES: [(&str, &[&str]); 9] = [
+const CRATES: [(&str, &[&str]); 10] = [
     ("types", &[]),
     ("storage", &["types"]),
     ("cluster", &["storage", "types"]),
