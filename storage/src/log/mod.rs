@@ -17,6 +17,7 @@ use crate::Error;
 use crate::error::is_full;
 use crate::files::checkpoint::LogCheckpoints;
 use crate::files::leader_epochs::LeaderEpochs;
+use crate::journal::LogKey;
 use crate::producer_state::ProducerState;
 use crate::reader::LogReader;
 use crate::segment::arrivals::LogClock;
@@ -45,8 +46,6 @@ pub(crate) mod truncation;
 pub use config::LogConfig;
 #[cfg(test)]
 pub(crate) use detached_sync::DetachedSync;
-use journaled::JournalUse;
-use producer_state::ProducerFiles;
 pub use replace_segments::ReplacedSegments;
 pub use retention::{ExpiredSegments, RetentionPolicy};
 pub use trim::RemovedSegments;
@@ -119,6 +118,43 @@ pub struct PartitionLog {
 /// When this many bytes were synced since the last manifest entry of the active segment, it gets a new one. A start
 /// after a kill reads little more than this of a log.
 const MANIFEST_INTERVAL_BYTES: u64 = 64 << 20;
+
+/// What a log has in the journal, or will put there.
+#[derive(Debug, Default)]
+struct JournalUse {
+    /// `None` during recovery.
+    key: Option<LogKey>,
+    /// All batches after the synced end, if the journal can take them; otherwise none.
+    staged: Vec<SequencedBatch>,
+    staged_bytes: u64,
+    /// Whether the journal may have batches that no sync of the segment has covered.
+    is_unsettled: bool,
+}
+
+impl JournalUse {
+    fn stage(&mut self, batches: &[SequencedBatch], bytes: u64) {
+        self.staged.extend_from_slice(batches);
+        self.staged_bytes += bytes;
+    }
+
+    fn clear_staged(&mut self) {
+        self.staged.clear();
+        self.staged_bytes = 0;
+    }
+}
+
+/// The files that a log has for its producers.
+#[derive(Debug, Default)]
+struct ProducerFiles {
+    /// The offset of the `.idempotency` file. It includes all batches below.
+    saved: Option<Offset>,
+    /// Bytes that were appended to the log since.
+    bytes_since_saved: u64,
+    snapshot: Option<Offset>,
+    bytes_since_snapshot: u64,
+    /// Snapshots at offsets where no segment begins.
+    unaligned: Vec<Offset>,
+}
 
 impl PartitionLog {
     pub(crate) fn new(

@@ -19,19 +19,6 @@ use crate::files::segment_files::{file_name, parse_file_name_of, remove_if_there
 use crate::io::{File, read_small, write_atomically};
 use crate::producer_state::{HistoryCoverage, ProducerState, kafka_snapshot, state_file};
 
-/// The files that a log has for its producers.
-#[derive(Debug, Default)]
-pub(crate) struct ProducerFiles {
-    /// The offset of the `.idempotency` file. It includes all batches below.
-    pub(super) saved: Option<Offset>,
-    /// Bytes that were appended to the log since.
-    pub(super) bytes_since_saved: u64,
-    pub(super) snapshot: Option<Offset>,
-    pub(super) bytes_since_snapshot: u64,
-    /// Snapshots at offsets where no segment begins.
-    pub(super) unaligned: Vec<Offset>,
-}
-
 impl PartitionLog {
     /// The state of the producers.
     pub fn producers(&self) -> &ProducerState {

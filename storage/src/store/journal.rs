@@ -1,42 +1,11 @@
-//! The replay and the maintenance of the data directory's [journal](crate::journal).
+//! The maintenance of the data directory's [journal](crate::journal).
 
 use std::path::Path;
-use std::sync::Arc;
 
 use super::Store;
 use crate::Error;
-use crate::files::checkpoint::OffsetCheckpoint;
 use crate::files::directory_identity::{DirectoryIdentity, JOURNAL_FORMAT, write_identity};
-use crate::files::shutdown_marker;
-use crate::files::suspect_segments::SuspectSegments;
-use crate::io::Io;
 use crate::journal::{Journal, LogKey};
-
-/// Opens and replays the journal of a directory with the format version `format`, before the marker of a clean shutdown
-/// is removed.
-pub(super) fn recover(
-    io: &Arc<dyn Io>,
-    root: &Path,
-    format: u32,
-    suspects: &Arc<SuspectSegments>,
-    recovery_points: &OffsetCheckpoint,
-) -> Result<Journal, Error> {
-    if format >= JOURNAL_FORMAT && shutdown_marker::is_clean(io.as_ref(), root) {
-        // The journal is empty, so a copy of the directory may leave it out.
-        Journal::create(io.as_ref(), root)?;
-    }
-    let journal = Journal::open(Arc::clone(io), root, format >= JOURNAL_FORMAT, Arc::clone(suspects))?;
-    let mut ends = journal.replay_all(root)?;
-    // Recovery then refuses damage before the replayed records, instead of cutting it as an incomplete write.
-    ends.retain(|tp, end| *end > recovery_points.get(tp));
-    if !ends.is_empty()
-        && let Err(error) = recovery_points.set(ends)
-    {
-        tracing::warn!(%error, "the recovery points were not raised to the ends of the replayed records");
-    }
-    journal.finish_replay();
-    Ok(journal)
-}
 
 impl Store {
     /// The journal. It takes appends after [`Store::maintain_journal`].

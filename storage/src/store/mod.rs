@@ -49,6 +49,7 @@ use crate::segment::torn_tail::UNSYNCED_BYTES_MAX;
 pub mod disk_pool;
 mod journal;
 mod removal;
+mod replay;
 
 pub use crate::files::directory_identity::{DirectoryIdentity, FIRST_FORMAT, JOURNAL_FORMAT};
 
@@ -105,7 +106,7 @@ impl Store {
         remove_set_aside(io.as_ref(), root, DELETED_DIRECTORY)?;
         let recovery_points = Arc::new(OffsetCheckpoint::open(Arc::clone(&io), root.join(RECOVERY_POINT))?);
         let suspects = Arc::default();
-        let journal = Arc::new(journal::recover(&io, root, identity.format, &suspects, &recovery_points)?);
+        let journal = Arc::new(replay::recover(&io, root, identity.format, &suspects, &recovery_points)?);
         let last_stop = shutdown_marker::begin(io.as_ref(), root, is_new)?;
         let high_watermarks = Arc::new(OffsetCheckpoint::open_or_begin(Arc::clone(&io), root.join(HIGH_WATERMARK))?);
         let log_starts = Arc::new(OffsetCheckpoint::open(Arc::clone(&io), root.join(LOG_START))?);

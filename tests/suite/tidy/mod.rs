@@ -249,7 +249,7 @@ fn nothing_large_grows() {
     let found = large(&made_up);
     assert_eq!(found.len(), 2, "a file and a function");
     assert_eq!(
-        ratchet_complaints("400 a/src/lib.rs\n500 a/src/lib.rs f\n9 gone", &found).len(),
+        ratchet_complaints("600 a/src/lib.rs\n700 a/src/lib.rs f\n9 gone", &found).len(),
         2,
         "grown and gone; f has its place"
     );

@@ -1,3 +1,5 @@
+//! Brokers in this process, on disks with planned faults.
+
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -7,7 +7,7 @@ use tidegate_types::{NodeId, TopicPartition};
 
 use super::replicas::PARTITIONS_MAX;
 use crate::error::Error;
-use crate::forward::Patience;
+use crate::forward::LeaderWait;
 use crate::gateway::Gateway;
 use crate::gateway::cpu::Work;
 use crate::gateway::topics::violation;
@@ -63,7 +63,7 @@ impl Gateway {
         let mut moves = self.compute(Work::Unpacking, move || propose(&topics, &racks, replicas_min)).await??;
 
         let partitions = moves.iter().map(|proposed| proposed.partition.clone()).collect();
-        let logs = self.broker.logs().describe(partitions, Patience::None).await;
+        let logs = self.broker.logs().describe(partitions, LeaderWait::Brief).await;
         for ProposedMove { partition, size_bytes, .. } in &mut moves {
             *size_bytes = logs.of(&partition.topic, partition.partition).ok().map(|log| log.size_bytes);
         }

@@ -1,3 +1,5 @@
+//! Compaction of logs on a simulated disk.
+
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::AtomicBool;

@@ -1,3 +1,5 @@
+//! Checking, showing and repairing data directories.
+
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
 

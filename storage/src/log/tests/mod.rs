@@ -1,3 +1,5 @@
+//! One log on a simulated disk.
+
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 use std::time::Duration;

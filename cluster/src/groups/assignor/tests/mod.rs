@@ -1,3 +1,5 @@
+//! The assignors, compared with tables, a model and Kafka.
+
 mod kafka;
 mod model;
 

@@ -1,3 +1,5 @@
+//! The effects of commands on the metadata.
+
 mod controller;
 mod evidence;
 mod model;

@@ -1,3 +1,5 @@
+//! Quorums in this process.
+
 mod traps;
 
 use std::collections::BTreeSet;
