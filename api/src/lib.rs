@@ -40,13 +40,13 @@
 
 mod auth;
 pub mod connection;
-mod endpoints;
 pub mod error;
 mod filter;
 mod headers;
 mod live;
 mod middleware;
 pub mod openapi;
+mod operation_list;
 pub mod peer;
 mod produce;
 mod proxies;
@@ -73,8 +73,8 @@ use tidegate_types::ErrorCode;
 use tokio::net::TcpListener;
 
 use connection::HttpServer;
-use endpoints::{Endpoint, endpoints};
 use middleware::MiddlewareLayer;
+use operation_list::{Endpoint, endpoints};
 
 pub use error::ApiError;
 pub use proxies::TrustedProxies;

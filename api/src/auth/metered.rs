@@ -11,7 +11,7 @@ use tidegate_cluster::security::{Direction, InFlight};
 use tidegate_cluster::{Error, Gateway};
 use tokio::time::{Sleep, sleep};
 
-use super::rights::RightsWatch;
+use super::revocation::RightsWatch;
 
 /// A request body of at most this size is counted by its stated length, which is cheaper than watching it.
 const SMALL_BYTES_MAX: u64 = 16 << 10;

@@ -5,7 +5,7 @@
 //! | [`credential`] | the credential in a request |
 //! | [`authenticate`] | verifying it |
 //! | [`rules`] | the right that each route needs |
-//! | [`rights`] | when a stream checks the rights again |
+//! | [`revocation`] | when a stream checks the rights again |
 //! | [`metered`] | bodies that count in quotas |
 //! | [`audit`] | events for the audit topic |
 
@@ -13,5 +13,5 @@ pub(crate) mod audit;
 pub(crate) mod authenticate;
 pub(crate) mod credential;
 pub(crate) mod metered;
-pub(crate) mod rights;
+pub(crate) mod revocation;
 pub(crate) mod rules;

@@ -12,7 +12,7 @@ use tidegate_cluster::security::{AuditKind, Operation, Resource, ResourceType};
 use tidegate_cluster::{Error, Gateway};
 use utoipa::openapi::OpenApi;
 
-use crate::endpoints::{Endpoint, endpoints};
+use crate::operation_list::{Endpoint, endpoints};
 
 /// What a request needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

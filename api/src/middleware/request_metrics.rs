@@ -9,7 +9,7 @@ use std::time::Duration;
 use axum::http::{Method, StatusCode};
 use metrics::{Counter, Histogram};
 
-use crate::endpoints::{Endpoint, endpoints};
+use crate::operation_list::{Endpoint, endpoints};
 
 const UNMATCHED: &str = "unmatched";
 const UNDOCUMENTED: &str = "docs";

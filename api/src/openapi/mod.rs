@@ -82,7 +82,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::endpoints::{Endpoint, endpoints};
+    use crate::operation_list::{Endpoint, endpoints};
 
     /// The committed document is the generated one.
     #[test]

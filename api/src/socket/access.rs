@@ -12,7 +12,7 @@ use crate::auth::audit::is_refusal;
 use crate::auth::authenticate::authenticate;
 use crate::auth::credential::HttpCredential;
 use crate::auth::metered::Pause;
-use crate::auth::rights::RightsWatch;
+use crate::auth::revocation::RightsWatch;
 use crate::error::ApiError;
 use crate::state::ApiState;
 

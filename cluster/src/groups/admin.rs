@@ -6,8 +6,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use tidegate_types::{GroupId, LeaderEpoch, MemberId, Offset, Timestamp, TopicId, TopicName, TopicPartition};
 
+use super::all_groups::{GroupCoordinator, Step};
 use super::assignor::Assignment;
-use super::coordinator::{GroupCoordinator, Step};
 use super::cursor::CursorPosition;
 use super::log_record::GroupRecord;
 use super::member_state::Position;

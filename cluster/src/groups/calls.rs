@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use tidegate_types::{GroupId, MemberId, PartitionIndex, TopicId, TopicName, TopicPartition};
 
 use super::admin::{GroupDescription, GroupSummary, OffsetCommit};
-use super::coordinator::{GroupCoordinator, Step};
+use super::all_groups::{GroupCoordinator, Step};
 use super::cursor::CursorPosition;
 use super::member_state::{MemberState, MemberTimeout, Position};
 use super::membership::MemberEpoch;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use tidegate_types::{BatchHeader, GroupId, Record};
 use tokio::time::Instant;
 
+use super::all_groups::{GroupCoordinator, Step};
 use super::calls::{GroupCall, GroupReply};
-use super::coordinator::{GroupCoordinator, Step};
 use super::log_record;
 use super::state::GroupRecord;
 use crate::coordinator::wire::WireError;

@@ -43,7 +43,7 @@ pub(crate) struct MemberState {
     /// node.
     #[serde(skip)]
     pub(crate) news: Option<watch::Receiver<()>>,
-    /// The number of this call, for [`GroupCoordinator::end_call`](super::coordinator::GroupCoordinator::end_call).
+    /// The number of this call, for [`GroupCoordinator::end_call`](super::all_groups::GroupCoordinator::end_call).
     pub(crate) call: u64,
     pub(crate) subscription: GroupSubscription,
     /// The time until the log says that the member is idle; zero if it says so now. `None` before cluster version 6.

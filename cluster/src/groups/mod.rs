@@ -8,7 +8,7 @@
 //! | [`state`] | the state of a group, changed only by records |
 //! | [`membership`] | joining, leaving, and passing partitions on |
 //! | [`assignor`] | who gets which partitions |
-//! | [`coordinator`] | all groups of a partition, and the time limits of members |
+//! | [`all_groups`] | all groups of a partition, and the time limits of members |
 //! | [`offsets`], [`awaited`] | committing offsets; the first offsets in new topics |
 //! | [`owners`], [`holdings`] | the user for whom a group counts, and its limit |
 //! | [`admin`] | looking at groups, and changing offsets from outside |
@@ -18,10 +18,10 @@
 //! | [`machine`] | all of this as the state machine of a [coordinator](crate::coordinator) |
 
 mod admin;
+mod all_groups;
 pub mod assignor;
 mod awaited;
 mod calls;
-mod coordinator;
 mod cursor;
 mod holdings;
 mod log_record;
@@ -34,8 +34,8 @@ mod owners;
 mod state;
 
 pub use self::admin::{GroupDescription, GroupState, GroupSummary, MemberDescription, OffsetCommit};
+pub(crate) use self::all_groups::GroupCoordinator;
 pub(crate) use self::calls::{GroupCall, GroupReply, Progress};
-pub(crate) use self::coordinator::GroupCoordinator;
 pub(crate) use self::cursor::CursorPosition;
 pub use self::cursor::GroupCursor;
 pub(crate) use self::holdings::Holdings;

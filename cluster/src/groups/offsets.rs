@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use tidegate_types::{GroupId, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
 
-use super::coordinator::{GroupCoordinator, Step};
+use super::all_groups::{GroupCoordinator, Step};
 use super::cursor::CursorPosition;
 use super::member_state::{Position, ResumeAt};
 use super::membership::GroupChange;

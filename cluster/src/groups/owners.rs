@@ -5,7 +5,7 @@
 
 use tidegate_types::{GroupId, MemberId, PartitionIndex, TopicName};
 
-use super::coordinator::{GroupCoordinator, Step};
+use super::all_groups::{GroupCoordinator, Step};
 use super::state::{GROUP_BYTES, Group, GroupRecord, GroupSubscription, offset_bytes};
 use crate::error::Error;
 use crate::security::principal::Principal;

@@ -15,7 +15,7 @@
 //! | [`role`], [`replication`] | leading or following, and copying the leader's log |
 //! | [`damage`] | reads that find a damaged replica |
 //! | [`context`] | what the partitions of a node share |
-//! | [`high_watermark`], [`pending_acks`] | which records are safe, and the appends that wait for that |
+//! | [`replication::high_watermark`], [`pending_acks`] | which records are safe, and the appends that wait for that |
 //! | [`trim`], [`compaction`], [`directory_tasks`] | removing old records and their files |
 //! | [`sync_pacing`] | how often the journal is synced |
 //! | [`disk_faults`], [`counts`] | what operators see |
@@ -26,7 +26,6 @@ mod counts;
 mod damage;
 mod directory_tasks;
 mod disk_faults;
-mod high_watermark;
 mod leader;
 mod log_slot;
 mod log_task;
@@ -53,11 +52,11 @@ pub(crate) use self::context::PartitionContext;
 pub(crate) use self::counts::Counts;
 pub(crate) use self::damage::Found;
 use self::directory_tasks::DirectoryTasks;
-pub(crate) use self::high_watermark::PartitionOffsets;
 use self::log_task::LogTask;
 use self::mailbox::{LogJob, Message, Reply, SyncedAppend};
 use self::replication::continuity::Continuity;
 pub(crate) use self::replication::hand_over::HAND_OVER_MAX;
+pub(crate) use self::replication::high_watermark::PartitionOffsets;
 pub(crate) use self::replication::in_sync::Proposals;
 pub use self::role::RoleChange;
 pub(crate) use self::role::{Assignment, OnlineNode};

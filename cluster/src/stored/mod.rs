@@ -1,7 +1,7 @@
 //! Stored batches that are read from a log: into memory, or as ranges of its files.
 
 mod file_ranges;
-mod read;
+pub(crate) mod read;
 
 pub use self::file_ranges::{FileRanges, Pieces};
 pub(crate) use self::read::{Batches, blocking, find, read};

@@ -16,7 +16,7 @@ use crate::files::leader_epochs::{self, LeaderEpochs};
 use crate::files::partition_metadata::{parse_topic_id, partition_of};
 use crate::files::segment_files::{CLEANED, SWAP, parse_file_name_of};
 use crate::io::{DirEntry, Io};
-use crate::log::truncation;
+use crate::log::truncate_files;
 use crate::log::without_trimmed;
 use crate::producer_state::{kafka_snapshot, state_file};
 use crate::segment::batch_scan::Damage;
@@ -94,10 +94,10 @@ pub(super) fn check_partition(
         damaged_producers: damaged_producers(io, directory, &entries)?,
         summary: Summary::default(),
     };
-    if entries.iter().any(|entry| entry.name == truncation::FILE) {
+    if entries.iter().any(|entry| entry.name == truncate_files::FILE) {
         // The files match again when the next start has finished it.
         let reason = "a truncation was interrupted; the next start finishes it, and the log can be checked then";
-        check.summary.find(Finding::note(Kind::TornTail, directory.join(truncation::FILE), 0, reason));
+        check.summary.find(Finding::note(Kind::TornTail, directory.join(truncate_files::FILE), 0, reason));
         return Ok(check);
     }
     let files = check.list(io)?;

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use tidegate_types::{LeaderEpoch, Moment, Offset, SequencedBatch};
 
 use self::ends::LogEnds;
-use self::truncation::Truncation;
+use self::truncate_files::Truncation;
 use crate::Error;
 use crate::error::is_full;
 use crate::files::checkpoint::LogCheckpoints;
@@ -41,7 +41,7 @@ mod rewrite_segment;
 mod roll;
 mod trim;
 mod truncate;
-pub(crate) mod truncation;
+pub(crate) mod truncate_files;
 
 pub use config::LogConfig;
 #[cfg(test)]

@@ -1,14 +1,15 @@
 //! Removing records from the end of a log, or all of them: what a follower does before it copies the leader's log.
 //!
-//! The steps on the disk are those of [`super::truncation`]. The truncated segment never becomes the active one again.
-//! The log continues in a new segment, since the truncated one may have gaps, and readers may still read its old end.
+//! The steps on the disk are those of [`super::truncate_files`]. The truncated segment never becomes the active one
+//! again. The log continues in a new segment, since the truncated one may have gaps, and readers may still read its old
+//! end.
 
 use std::sync::Arc;
 
 use tidegate_types::{Moment, Offset};
 
 use super::PartitionLog;
-use super::truncation::{self, KeptSegment, Truncation};
+use super::truncate_files::{self, KeptSegment, Truncation};
 use crate::Error;
 use crate::compaction::finish_interrupted;
 use crate::files::segment_files::{SWAP, remove_if_there};
@@ -166,7 +167,7 @@ impl PartitionLog {
         let shared = Arc::clone(&self.shared);
         let _files = shared.lock_files();
         let written = truncation.write(self.disk.io.as_ref(), &self.directory);
-        if written.is_err() && truncation::forget(self.disk.io.as_ref(), &self.directory).is_ok() {
+        if written.is_err() && truncate_files::forget(self.disk.io.as_ref(), &self.directory).is_ok() {
             return written;
         }
         let KeptPart { before: mut segments, last } = kept;
@@ -203,7 +204,7 @@ impl PartitionLog {
         self.poison_unless(finished)
     }
 
-    /// Steps 3 to 8 of [`super::truncation`].
+    /// Steps 3 to 8 of [`super::truncate_files`].
     fn finish_steps(&mut self, truncation: Truncation, now: Moment) -> Result<(), Error> {
         let io = Arc::clone(&self.disk.io);
         // False if an earlier attempt has come as far as the new segment.
@@ -233,7 +234,7 @@ impl PartitionLog {
         if truncation.last.is_some() && is_to_cut {
             self.roll_with_gaps(self.has_gaps())?;
         }
-        truncation::forget(io.as_ref(), &self.directory)?;
+        truncate_files::forget(io.as_ref(), &self.directory)?;
         self.set_ends(self.log_end, self.synced_end);
         self.truncation = None;
         Ok(())

@@ -22,7 +22,7 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::auth::rights::RightsWatch;
+use crate::auth::revocation::RightsWatch;
 use crate::error::ApiError;
 use crate::filter::with_filter_fields;
 use crate::headers::REQUEST_ID;

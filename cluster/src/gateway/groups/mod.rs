@@ -1,8 +1,8 @@
 //! Members of consumer groups: joining, reading, leaving.
 
 pub(super) mod admin;
-mod call;
 pub(super) mod lag;
+mod long_poll;
 pub(super) mod member;
 pub(super) mod reset;
 
@@ -13,7 +13,7 @@ use std::time::Duration;
 use tidegate_types::{GroupId, MemberId, Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
 use tokio::time::Instant;
 
-use self::call::DisconnectGuard;
+use self::long_poll::DisconnectGuard;
 use self::member::{GroupMember, MemberPosition};
 use super::Gateway;
 use crate::coordinator::StateMachine as _;

@@ -17,7 +17,7 @@ use tidegate_types::{
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::coordinator::{GroupCoordinator, Step};
+use super::all_groups::{GroupCoordinator, Step};
 use super::log_record::{decode, encode};
 use super::member_state::{MemberState, Position};
 use super::membership::MemberEpoch;

@@ -5,7 +5,7 @@ use tokio::time::Instant;
 
 use super::{id, image, member, subscription};
 use crate::error::Error;
-use crate::groups::coordinator::{GroupCoordinator, Step};
+use crate::groups::all_groups::{GroupCoordinator, Step};
 use crate::groups::{GroupCall, OffsetCommit};
 use crate::security::principal::Principal;
 

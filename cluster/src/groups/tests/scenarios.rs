@@ -8,12 +8,12 @@ use tidegate_types::{GroupId, MemberId, Offset, PartitionIndex, Timestamp, Topic
 use tokio::time::Instant;
 
 use super::super::admin::OffsetCommit;
-use super::super::coordinator::{GroupCoordinator, Step};
 use super::super::member_state::MemberTimeout;
 use super::super::membership::MemberEpoch;
 use super::super::state::GroupSubscription;
 use super::{Act, Simulation, id, image, member, subscription};
 use crate::error::{CommitError, MemberError};
+use crate::groups::all_groups::{GroupCoordinator, Step};
 use crate::metadata::image::MetadataImage;
 
 /// Members with instance ids, each of which calls until it has its partitions.

@@ -15,8 +15,8 @@ use tidegate_types::topic_config::Durability;
 use tidegate_types::{LeaderEpoch, NodeId, Offset, Timestamp, TopicConfig};
 use tokio::time::Instant;
 
-use super::high_watermark::{HighWatermark, PartitionOffsets};
 use super::pending_acks::PendingAcks;
+use super::replication::high_watermark::{HighWatermark, PartitionOffsets};
 use super::replication::in_sync::{Proposal, Review};
 use super::role::{Assignment, ReplicaProgress, RoleChange};
 use super::write_batch::WriteBatch;

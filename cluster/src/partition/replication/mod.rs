@@ -11,6 +11,7 @@
 pub(super) mod continuity;
 pub(super) mod follower;
 pub(super) mod hand_over;
+pub(super) mod high_watermark;
 pub(super) mod in_sync;
 pub(super) mod kept_records;
 pub(crate) mod link;

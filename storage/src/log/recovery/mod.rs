@@ -18,7 +18,7 @@ use tidegate_types::{Moment, Offset};
 
 use super::config::LogConfig;
 use super::trim::remove_leftovers;
-use super::truncation;
+use super::truncate_files;
 use crate::Error;
 use crate::compaction::finish_interrupted;
 use crate::files::checkpoint::LogCheckpoints;
@@ -52,7 +52,7 @@ pub(crate) fn open(
 ) -> Result<(PartitionLog, RecoveryReport), Error> {
     let io = disk.io.as_ref();
     // Before the checkpoints are read: a truncation lowers them.
-    truncation::finish_interrupted(disk, directory, &checkpoints)?;
+    truncate_files::finish_interrupted(disk, directory, &checkpoints)?;
     let start = checkpoints.log_start.get();
     finish_interrupted(io, directory)?;
     let manifest = manifest::read(io, directory)?;

@@ -12,8 +12,8 @@ use tidegate_types::topic_config::Durability;
 use tidegate_types::{LeaderEpoch, NodeId, Offset};
 use tokio::time::Instant;
 
-use super::replication::in_sync::{FollowerOffsets, InSync, OwnOffsets, Proposal, Review};
-use super::role::{Assignment, FollowerReport, OnlineNode, RoleChange};
+use super::in_sync::{FollowerOffsets, InSync, OwnOffsets, Proposal, Review};
+use crate::partition::role::{Assignment, FollowerReport, OnlineNode, RoleChange};
 use crate::peer::replication::LogEnds;
 
 /// The offsets of one partition, and the role of this node's copy.
@@ -83,7 +83,7 @@ impl PartitionOffsets {
 
 /// Calculates the high watermark of a partition from what its replicas have.
 #[derive(Debug)]
-pub(super) struct HighWatermark {
+pub(crate) struct HighWatermark {
     durability: Durability,
     offsets: PartitionOffsets,
     followers: InSync,
@@ -92,7 +92,7 @@ pub(super) struct HighWatermark {
 impl HighWatermark {
     /// The high watermark of a log that is synced up to its end. If there are other replicas, it rises when they have
     /// reported their logs.
-    pub(super) fn synced(durability: Durability, assignment: &Assignment, log_start: Offset, log_end: Offset) -> Self {
+    pub(crate) fn synced(durability: Durability, assignment: &Assignment, log_start: Offset, log_end: Offset) -> Self {
         let role = assignment.role;
         let role_start = log_end;
         let offsets = PartitionOffsets {
@@ -115,7 +115,7 @@ impl HighWatermark {
 
     /// Continues after a repair: the log is synced up to its end, which may be earlier than before. A leader with
     /// followers then resigns.
-    pub(super) fn reset(&mut self, log_end: Offset) {
+    pub(crate) fn reset(&mut self, log_end: Offset) {
         let high_watermark = self.offsets.high_watermark.min(log_end);
         let role_start = self.offsets.role_start.min(log_end);
         // Followers or readers may have the removed records. Other records at their offsets need another epoch.
@@ -138,7 +138,7 @@ impl HighWatermark {
     }
 
     /// Begins another role, or another epoch.
-    pub(super) fn begin(&mut self, assignment: &Assignment) {
+    pub(crate) fn begin(&mut self, assignment: &Assignment) {
         self.offsets = PartitionOffsets {
             role: assignment.role,
             role_start: self.offsets.log_end,
@@ -151,46 +151,46 @@ impl HighWatermark {
     }
 
     /// Takes the replicas that the metadata has for the current role.
-    pub(super) fn set_replicas(&mut self, assignment: &Assignment) {
+    pub(crate) fn set_replicas(&mut self, assignment: &Assignment) {
         self.followers.assign(assignment);
         self.offsets.is_short = assignment.is_short && assignment.role.refusal().is_none();
         self.update();
     }
 
     /// Takes the ends that a follower has reported.
-    pub(super) fn set_replica(&mut self, follower: OnlineNode, report: FollowerReport) {
+    pub(crate) fn set_replica(&mut self, follower: OnlineNode, report: FollowerReport) {
         self.followers.report(follower, report);
         self.update();
     }
 
     /// The number of in-sync replicas and their minimum, if there are too few.
-    pub(super) fn shortage(&self) -> Option<(usize, usize)> {
+    pub(crate) fn shortage(&self) -> Option<(usize, usize)> {
         self.followers.shortage()
     }
 
     /// Whether the high watermark stands still until the metadata changes.
-    pub(super) fn is_blocked(&self) -> bool {
+    pub(crate) fn is_blocked(&self) -> bool {
         self.followers.is_blocked()
     }
 
     /// Whether the leader has enough in-sync replicas, and has yet to confirm them.
-    pub(super) fn awaits_confirmation(&self) -> bool {
+    pub(crate) fn awaits_confirmation(&self) -> bool {
         self.is_blocked() && self.shortage().is_none()
     }
 
     /// Takes the high watermark that the replica had before its start.
-    pub(super) fn restore(&mut self, high_watermark: Offset) {
+    pub(crate) fn restore(&mut self, high_watermark: Offset) {
         self.offsets.high_watermark = self.offsets.high_watermark.max(high_watermark);
     }
 
     /// The followers that the high watermark waits for.
-    pub(super) fn awaited(&self) -> impl Iterator<Item = NodeId> {
+    pub(crate) fn awaited(&self) -> impl Iterator<Item = NodeId> {
         self.followers.awaited()
     }
 
     /// Decides whether followers leave or join the in-sync replicas. Also returns when to ask again, unless something
     /// happens before.
-    pub(super) fn review(&mut self, review: Review<'_>, has_appends: bool) -> (Option<Proposal>, Option<Instant>) {
+    pub(crate) fn review(&mut self, review: Review<'_>, has_appends: bool) -> (Option<Proposal>, Option<Instant>) {
         let PartitionOffsets { high_watermark, log_end, role, role_start, .. } = self.offsets;
         if role.refusal().is_some() {
             return (None, None);
@@ -204,16 +204,16 @@ impl HighWatermark {
 
     /// Takes the high watermark of the leader, which this node follows. A follower gets one only after it has truncated
     /// its log. Its records before the leader's `log_start` may still be other ones.
-    pub(super) fn set_leaders(&mut self, log_start: Offset, high_watermark: Offset) {
+    pub(crate) fn set_leaders(&mut self, log_start: Offset, high_watermark: Offset) {
         self.offsets.is_matched |= self.followers.log_start >= log_start.get();
         self.offsets.high_watermark = self.offsets.high_watermark.max(high_watermark.min(self.offsets.log_end));
     }
 
-    pub(super) fn get(&self) -> Offset {
+    pub(crate) fn get(&self) -> Offset {
         self.offsets.high_watermark
     }
 
-    pub(super) fn offsets(&self) -> PartitionOffsets {
+    pub(crate) fn offsets(&self) -> PartitionOffsets {
         let is_leading = matches!(self.offsets.role, RoleChange::Leading { .. });
         PartitionOffsets {
             followers: self.followers.offsets(self.durability, self.offsets.role_start).filter(|_| is_leading),
@@ -223,12 +223,12 @@ impl HighWatermark {
     }
 
     /// Whether records wait for a sync: they were written before the topic's durability changed to `fsync`.
-    pub(super) fn needs_sync(&self) -> bool {
+    pub(crate) fn needs_sync(&self) -> bool {
         self.durability == Durability::Fsync && self.offsets.synced_end < self.offsets.log_end
     }
 
     /// Takes the new ends of this node's log. Only a follower's log may be truncated.
-    pub(super) fn advance(&mut self, log_end: Offset, synced_end: Offset) {
+    pub(crate) fn advance(&mut self, log_end: Offset, synced_end: Offset) {
         let before = self.offsets;
         let has_grown = before.log_end <= log_end && before.synced_end <= synced_end && synced_end <= log_end;
         assert!(has_grown || before.role.refusal().is_some(), "a leader's log only grows");
@@ -238,12 +238,12 @@ impl HighWatermark {
     }
 
     /// Takes the start of this node's log.
-    pub(super) fn set_log_start(&mut self, log_start: Offset) {
+    pub(crate) fn set_log_start(&mut self, log_start: Offset) {
         self.followers.log_start = log_start.get();
     }
 
     /// Takes the topic's new durability. Records that could be read before can still be read.
-    pub(super) fn set_durability(&mut self, durability: Durability) {
+    pub(crate) fn set_durability(&mut self, durability: Durability) {
         self.durability = durability;
         self.update();
     }
