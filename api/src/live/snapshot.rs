@@ -62,7 +62,7 @@ impl Snapshot {
         if *next < target || is_incomplete {
             return SnapshotStep::Index { with_tombstones: self.is_resumed || self.window.is_some() };
         }
-        self.part = self.part + 1;
+        self.part += 1;
         self.window = None;
         SnapshotStep::NextPartition
     }

@@ -226,7 +226,7 @@ mod tests {
                 }
                 let rest = merge.rest();
                 ranges = rest.0;
-                scanned = scanned + rest.1.scanned;
+                scanned += rest.1.scanned;
             }
             if is_newest {
                 found.reverse();

@@ -100,7 +100,7 @@ impl FrameTracker {
         while let [first, rest @ ..] = bytes {
             if self.left > 0 {
                 let count = bytes.len().min(usize::try_from(self.left).unwrap_or(usize::MAX));
-                self.left = self.left - count as u64;
+                self.left -= count as u64;
                 bytes = &bytes[count..];
                 self.message_bytes += if self.is_control { 0 } else { count };
                 largest = largest.max(self.message_bytes);

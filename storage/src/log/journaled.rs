@@ -68,8 +68,8 @@ impl PartitionLog {
         while let Some(count) =
             logs.get(durable).map(|log| log.disk.journal.commit(&groups[durable..])).filter(|count| *count > 0)
         {
-            durable = durable + count;
-            syncs = syncs + 1;
+            durable += count;
+            syncs += 1;
         }
         logs[..durable].iter_mut().for_each(|log| log.set_ends(log.log_end, log.log_end));
         syncs

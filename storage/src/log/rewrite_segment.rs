@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use tidegate_types::{Moment, Offset};
 
-use super::producer_state::ProducerFiles;
+use super::ProducerFiles;
 use super::{PartitionLog, no_active_segment};
 use crate::Error;
 use crate::files::segment_files::{parse_file_name, remove_if_there};

@@ -195,7 +195,7 @@ fn select(
         let total = header.total_bytes();
         let after = ExpectedOffset::First(header.last_offset().next());
         if header.last_offset() < start {
-            at = at + total;
+            at += total;
             expected = after;
             continue;
         }
@@ -213,7 +213,7 @@ fn select(
             break;
         }
         chosen = Some((begin, header.last_offset().next()));
-        at = at + total;
+        at += total;
         expected = after;
     }
     match chosen {

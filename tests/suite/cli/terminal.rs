@@ -106,7 +106,7 @@ fn screen(text: &str, columns: usize) -> Vec<String> {
             _ => {
                 // A character behind the last column goes to the next row.
                 if column == columns {
-                    row = row + 1;
+                    row += 1;
                     column = 0;
                 }
                 rows.resize(rows.len().max(row + 1), String::new());

@@ -189,7 +189,7 @@ fn consume(address: SocketAddr, lags: bool, is_last: &AtomicBool) -> (u64, u64) 
             let earliest = problem["earliest_offset"].as_u64().unwrap();
             assert!(earliest > next, "{problem}");
             next = earliest;
-            resets = resets + 1;
+            resets += 1;
             continue;
         }
         assert_eq!(answer.status, 200, "{}", answer.text());
@@ -197,8 +197,8 @@ fn consume(address: SocketAddr, lags: bool, is_last: &AtomicBool) -> (u64, u64) 
         for record in page["records"].as_array().unwrap() {
             assert_eq!(record["offset"], next, "no gap");
             assert_eq!(record["text"].as_str().unwrap().parse::<u64>().unwrap(), next);
-            next = next + 1;
-            read = read + 1;
+            next += 1;
+            read += 1;
         }
         while lags && resets == 0 && earliest(address) <= next {
             std::thread::sleep(Duration::from_millis(2));

@@ -104,7 +104,7 @@ fn readers_are_cut_a_thousand_times() {
             let mut address = node.write();
             site.node.restart(site.data.path()).unwrap();
             *address = site.node.address();
-            kills = kills + 1;
+            kills += 1;
         }
         is_over.store(true, Ordering::Relaxed);
         readers.map(|reader| reader.join().unwrap())

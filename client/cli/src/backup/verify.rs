@@ -140,8 +140,8 @@ fn check_file(folder: &Folder, partition: &str, file: &BatchFile) -> Result<(), 
             return Err(at(format!("the batch begins at offset {first}, and {next} comes next")));
         }
         next = last + 1;
-        batches = batches + 1;
-        records = records + u64::from(batch.header.record_count.unsigned_abs());
+        batches += 1;
+        records += u64::from(batch.header.record_count.unsigned_abs());
     }
     if (next, batches, records, reader.bytes()) != (file.end_offset, file.batches, file.records, file.bytes) {
         let bytes = reader.bytes();

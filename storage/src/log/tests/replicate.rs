@@ -115,7 +115,7 @@ fn readers_continue_beside_truncations() {
                     let found = values(bytes);
                     assert!(found.iter().all(|(offset, value)| offset == value), "{found:?}");
                     next = next_offset;
-                    records = records + found.len();
+                    records += found.len();
                 }
                 if is_last {
                     return records;

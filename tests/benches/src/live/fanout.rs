@@ -79,7 +79,7 @@ impl Deframer {
             if self.left > 0 {
                 let (payload, rest) = bytes.split_at(self.left.min(bytes.len()));
                 visit(payload);
-                self.left = self.left - payload.len();
+                self.left -= payload.len();
                 bytes = rest;
                 continue;
             }
