@@ -62,7 +62,7 @@ async fn create_reassignment(
 /// `replicas` to `POST /v1/reassignments`.
 ///
 /// A problem `validation-failed` has the code `unknown-node`, `too-few-nodes`, `out-of-range` or `plan-too-large` in
-/// its `errors`. A plan places at most 300,000 replicas, and moves at most 10,000 partitions.
+/// its `errors`. A plan places at most 300,000 replicas, fewer on many nodes, and moves at most 10,000 partitions.
 #[utoipa::path(
     post, path = "/v1/reassignments/plan", operation_id = "planReassignment", tag = "cluster",
     request_body(content = ReassignmentGoal, content_type = "application/json"),

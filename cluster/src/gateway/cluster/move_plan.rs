@@ -17,8 +17,10 @@ use crate::security::{Operation, Resource};
 
 /// The most topics that a request can name.
 const TOPICS_MAX: usize = 10_000;
-/// The most replicas that one plan places. Each of them is tried on each node.
+/// The most replicas that one plan places.
 const REPLICAS_MAX: usize = 300_000;
+/// The most comparisons in one pass: each replica is tried on each node, against the other replicas of its partition.
+const COMPARISONS_MAX: usize = 10_000_000;
 
 /// What a plan is to achieve.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -102,9 +104,9 @@ fn propose(topics: &[Arc<Topic>], racks: &Racks, replicas_min: usize) -> Result<
     let too_few = || violation("/nodes", "too-few-nodes", format!("a partition needs more nodes than {}", racks.len()));
 
     let current = topics.iter().flat_map(|topic| &topic.partitions).map(|state| state.target_replicas());
-    let placed: usize = current.clone().map(|replicas| replicas.len().max(replicas_min).min(racks.len())).sum();
-    if placed > REPLICAS_MAX {
-        return Err(too_large(format!("a plan places at most {REPLICAS_MAX} replicas")));
+    let factors = current.clone().map(|replicas| replicas.len().max(replicas_min).min(racks.len()));
+    if is_too_large(factors, racks.len()) {
+        return Err(too_large(format!("a plan places at most {REPLICAS_MAX} replicas, and fewer on many nodes")));
     }
 
     let current: Vec<_> = current.map(<[NodeId]>::to_vec).collect();
@@ -121,4 +123,23 @@ fn propose(topics: &[Arc<Topic>], racks: &Racks, replicas_min: usize) -> Result<
         return Err(too_large(format!("a reassignment moves at most {PARTITIONS_MAX} partitions")));
     }
     Ok(moves)
+}
+
+/// `factors` has the number of replicas of each partition.
+fn is_too_large(factors: impl Iterator<Item = usize> + Clone, nodes: usize) -> bool {
+    let comparisons: usize = factors.clone().map(|factor| factor * factor * nodes).sum();
+    factors.sum::<usize>() > REPLICAS_MAX || comparisons > COMPARISONS_MAX
+}
+
+#[cfg(test)]
+mod tests {
+    /// The caller chooses the replication factor, and the work grows with its square.
+    #[test]
+    fn the_work_of_a_plan_is_limited() {
+        for (partitions, factor, nodes, is_refused) in
+            [(100_000, 3, 10, false), (100_001, 3, 3, true), (10_000, 3, 100, false), (10_000, 30, 60, true)]
+        {
+            assert_eq!(super::is_too_large(std::iter::repeat_n(factor, partitions), nodes), is_refused);
+        }
+    }
 }
