@@ -34,7 +34,7 @@
 //! | [`auth`] | credentials in requests, the right that each route needs, quotas of bodies |
 //! | [`state`] | the configuration, and the gateway of a request |
 //! | [`proxies`] | the client's address behind trusted proxies |
-//! | [`mod@endpoints`] | the list of a document's operations |
+//! | [`mod@operation_list`] | the list of a document's operations |
 //! | [`error`] | problems, and the status of each error code |
 //! | [`headers`] | names of headers and media types |
 

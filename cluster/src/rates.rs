@@ -107,7 +107,7 @@ impl<K: Ord, V: Copy + Default + PartialEq> Sparse<K, V> {
 
     fn keep_largest(&mut self, size: impl Fn(&V) -> f64) {
         if self.entries.len() > ENTRIES_MAX {
-            self.entries.sort_by(|a, b| size(&b.1).total_cmp(&size(&a.1)));
+            self.entries.sort_by(|(_, a), (_, b)| size(b).total_cmp(&size(a)));
             self.entries.truncate(ENTRIES_MAX);
             self.entries.sort_by(|a, b| a.0.cmp(&b.0));
             self.is_complete = false;

@@ -84,7 +84,7 @@ pub(crate) fn accepted_coding(headers: &HeaderMap) -> Option<ContentCoding> {
 
 /// Whether `Accept-Encoding` allows `coding`.
 pub(crate) fn accepts_coding(headers: &HeaderMap, coding: ContentCoding) -> bool {
-    accepted_codings(headers).any(|accepted| accepted.1 == coding)
+    accepted_codings(headers).any(|(_, accepted)| accepted == coding)
 }
 
 fn accepted_codings(headers: &HeaderMap) -> impl Iterator<Item = (u16, ContentCoding)> {

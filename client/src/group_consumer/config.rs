@@ -11,13 +11,13 @@ use crate::client::Client;
 pub struct GroupConsumerBuilder {
     pub(super) client: Client,
     pub(super) group: String,
-    pub(super) subscription: Subscription,
+    pub(super) subscription: GroupSubscription,
     pub(super) commits: bool,
     pub(super) retry_timeout: Option<Duration>,
 }
 
 #[derive(Debug, Clone, Default, Serialize)]
-pub(super) struct Subscription {
+pub(super) struct GroupSubscription {
     topics: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     topic_regex: Option<String>,
@@ -108,7 +108,7 @@ impl Client {
         GroupConsumerBuilder {
             client: self.clone(),
             group: group.to_owned(),
-            subscription: Subscription { offset_reset: "latest", ..Subscription::default() },
+            subscription: GroupSubscription { offset_reset: "latest", ..GroupSubscription::default() },
             commits: true,
             retry_timeout: None,
         }

@@ -23,10 +23,10 @@ pub(crate) struct Found<T> {
 }
 
 impl Partition {
-    /// As [`read`]. If another replica can stand in, batches in memory are verified first.
+    /// As [`read()`]. If another replica can stand in, batches in memory are verified first.
     ///
     /// # Errors
-    /// As [`read`]. [`Error::is_damage`] tells whether another replica has to be asked.
+    /// As [`read()`]. [`Error::is_damage`] tells whether another replica has to be asked.
     pub(crate) async fn read<T: Batches>(
         &self,
         from: Offset,

@@ -63,7 +63,7 @@ struct SegmentAge {
 
 /// The facts about a log that retention needs.
 #[derive(Debug, Clone)]
-struct LogState {
+struct RetentionInput {
     /// In order; the last one is active.
     segments: Vec<SegmentAge>,
     log_start: Offset,
@@ -97,7 +97,7 @@ impl ExpiredSegments {
 }
 
 /// The segments to delete; `None` if there are none.
-fn select(log: &LogState, policy: &RetentionPolicy, now: Timestamp) -> Option<ExpiredSegments> {
+fn select(log: &RetentionInput, policy: &RetentionPolicy, now: Timestamp) -> Option<ExpiredSegments> {
     let (active, sealed) = log.segments.split_last()?;
     let ends = log.segments.iter().skip(1).map(|next| next.base);
     let mut left: u64 = log.segments.iter().map(|segment| segment.bytes).sum();
@@ -144,7 +144,7 @@ impl SegmentList {
             bytes: segment.bytes(),
             last_arrival: segment.arrivals.get().last,
         };
-        let log = LogState {
+        let log = RetentionInput {
             segments: segments.iter().map(facts).collect(),
             log_start: self.log_start(),
             log_end,
@@ -201,14 +201,14 @@ mod tests {
     }
 
     /// A log of segments with ten offsets each, given as (bytes, last arrival). All of it is readable.
-    fn log_of(segments: &[(u64, i64)]) -> LogState {
+    fn log_of(segments: &[(u64, i64)]) -> RetentionInput {
         let facts = |(i, (bytes, last_arrival)): (usize, &(u64, i64))| SegmentAge {
             base: offset(10 * i as u64),
             bytes: *bytes,
             last_arrival: *last_arrival,
         };
         let end = offset(10 * segments.len() as u64);
-        LogState {
+        RetentionInput {
             segments: segments.iter().enumerate().map(facts).collect(),
             log_start: Offset::ZERO,
             log_end: end,
@@ -309,7 +309,7 @@ mod tests {
     }
 
     /// The expected number of deleted segments: the largest number for which each segment has a reason to go.
-    fn expected_count(log: &LogState, policy: &RetentionPolicy, now: i64) -> usize {
+    fn expected_count(log: &RetentionInput, policy: &RetentionPolicy, now: i64) -> usize {
         let count = log.segments.len();
         let end = |i: usize| log.segments.get(i + 1).map_or(log.log_end, |next| next.base);
         let sum = |from: usize| log.segments[from..].iter().map(|s| i128::from(s.bytes)).sum::<i128>();
@@ -328,7 +328,7 @@ mod tests {
         (0..=count).rev().find(|gone| (0..*gone).all(|i| end(i) <= log.high_watermark && has_reason(i))).unwrap_or(0)
     }
 
-    fn any_log() -> impl Strategy<Value = LogState> {
+    fn any_log() -> impl Strategy<Value = RetentionInput> {
         let segment = (
             1_u64..5,
             prop_oneof![9 => 1_u64..50, 1 => Just(0)],
@@ -350,7 +350,7 @@ mod tests {
                 let log_start = 7 + start.index(usize::try_from(base - 7).unwrap() + 1) as u64 / 3;
                 let mark = log_start + high_watermark.index(usize::try_from(base - log_start).unwrap() + 1) as u64;
                 let high_watermark = offset(if all_readable { base } else { mark });
-                LogState { segments: facts, log_start: offset(log_start), log_end: offset(base), high_watermark }
+                RetentionInput { segments: facts, log_start: offset(log_start), log_end: offset(base), high_watermark }
             })
     }
 

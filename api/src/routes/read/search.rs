@@ -177,7 +177,7 @@ async fn search_topic(
     Ok((body.ignored, counted_body::response(headers, json, page.permit)).into_response())
 }
 
-/// The partition of `key`, if the search is limited to it. `place` is as in [`FilterFields::compile`].
+/// The partition of `key`, if the search is limited to it. `place` is as in `FilterFields::compile`.
 ///
 /// # Errors
 /// 422 `validation-failed` without a key.

@@ -8,7 +8,7 @@ use crate::metadata::command::RequestedElection;
 use crate::peer::message::PeerResponse;
 use crate::peer::{CallFailure, PeerAddress, Unreachable};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What happens to the calls from one node to another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -115,14 +115,14 @@ impl Quorum {
     /// Waits until a node knows a controller that `is_meant`, or none.
     async fn sees(&self, id: u64, is_meant: impl Fn(Option<u64>) -> bool) -> Option<u64> {
         let mut leaders = self.node(id).leaders();
-        let seen = tokio::time::timeout(PATIENCE, leaders.wait_for(|leader| is_meant(leader.map(NodeId::get)))).await;
+        let seen = tokio::time::timeout(TIMEOUT, leaders.wait_for(|leader| is_meant(leader.map(NodeId::get)))).await;
         seen.unwrap().unwrap().map(NodeId::get)
     }
 
     async fn all_have(&self, version: u64) {
         for id in self.directories.keys() {
             let mut watch = self.node(*id).watch();
-            tokio::time::timeout(PATIENCE, watch.wait_for(|published| published.version >= version))
+            tokio::time::timeout(TIMEOUT, watch.wait_for(|published| published.version >= version))
                 .await
                 .unwrap()
                 .unwrap();
@@ -258,7 +258,7 @@ async fn trap_snapshots_are_streamed_and_atomic() {
     let wait = leader.raft.wait(Some(Duration::from_millis(500)));
     let start = std::time::Instant::now();
     while wait.metrics(|metrics| metrics.purged.is_some_and(|id| id.index > 16), "purged").await.is_err() {
-        assert!(start.elapsed() < PATIENCE, "the log is not purged");
+        assert!(start.elapsed() < TIMEOUT, "the log is not purged");
         leader.raft.trigger().snapshot().await.unwrap();
     }
     quorum.set(&[1, 2, 3], &[4], Fault::CutSnapshots);
