@@ -39,7 +39,9 @@ test('a throttled move is seen running, and is cancelled', async ({ page }) => {
   await expect(rows(page, 'Moves').first()).toContainText(/1 KiB\/s.*Cancelled/);
 });
 
-test('a topic moves off a node, and gets more replicas', async ({ page }) => {
+test('a topic moves off a node, and gets more replicas', async ({ page, expected }) => {
+  // The node refuses the plan with three replicas on two nodes.
+  expected.push(/422.*reassignments\/plan/);
   await nodes.create('raised', [[3], [3]]);
   await nodes.produce('raised', ['kept']);
   await open(page, 'topics/raised/overview');
