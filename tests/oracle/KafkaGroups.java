@@ -12,8 +12,8 @@ import org.apache.kafka.common.errors.WakeupException;
 import org.apache.kafka.common.serialization.*;
 
 /**
- * Measures joining and rebalancing on a Kafka broker, as tests/benches/src/groups.rs does on a node. The consumers have group.protocol=consumer
- * and otherwise the defaults. Creating a consumer is not part of a time.
+ * Measures joining and rebalancing on a Kafka broker, as tests/benches/src/groups.rs does on a node. The consumers have
+ * group.protocol=consumer and otherwise the defaults. Creating a consumer is not part of a time.
  */
 public class KafkaGroups {
     static final int PARTITIONS = 100;

@@ -1,7 +1,8 @@
 #!/bin/bash
-# `make bench WHAT=accounts`: what credentials cost a produce of one record, what 100,000 ACLs cost, and how soon a revocation closes
-# sockets. Needs wrk and python3.
-# An open node and one with accounts take the load in turn. ROUNDS=20, SECONDS_EACH=1 and ACLS=100000 change it. The data is in TMPDIR.
+# `make bench WHAT=accounts`: what credentials cost a produce of one record, what 100,000 ACLs cost, and how soon a
+# revocation closes sockets. Needs wrk and python3.
+# An open node and one with accounts take the load in turn. ROUNDS=20, SECONDS_EACH=1 and ACLS=100000 change it. The
+# data is in TMPDIR.
 # ONLY=rate measures only the credentials with this text in their name, and no sockets.
 set -euo pipefail
 command -v wrk >/dev/null || { echo "this bench needs wrk" >&2; exit 1; }

@@ -1,5 +1,6 @@
 #!/bin/bash
-# `make bench WHAT=journal`: small synced appends over 1, 16 and 1,000 partitions, sent by wrk. The servers take each load in turn.
+# `make bench WHAT=journal`: small synced appends over 1, 16 and 1,000 partitions, sent by wrk. The servers take each
+# load in turn.
 # BASELINE is the path of an older tidegate, and PEER that of durable-streams-server. Both are optional.
 # ROUNDS=3, SECONDS_EACH=3, PARTITIONS="1 16 1000" and CONNECTIONS="64 256" change the loads. The data is in TMPDIR.
 # Written bytes are those of the whole disk, so nothing else should write to it.
@@ -10,7 +11,8 @@ declare -A pid_of url_of
 trap 'kill -9 "${pid_of[@]}" || true; wait 2>/dev/null; rm -rf "$folder"' EXIT
 ulimit -n hard
 
-# The arguments of the script are a path with `@` for the partition, the number of partitions, a content type and a file with the body.
+# The arguments of the script are a path with `@` for the partition, the number of partitions, a content type and a file
+# with the body.
 cat >"$folder/load.lua" <<'END'
 local prepared, threads = {}, 0
 function setup(thread)

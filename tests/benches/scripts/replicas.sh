@@ -1,5 +1,6 @@
 #!/bin/bash
-# `make bench WHAT=replicas`: one partition with one and with three replicas, written at its leader and through another node, in turn.
+# `make bench WHAT=replicas`: one partition with one and with three replicas, written at its leader and through another
+# node, in turn.
 set -euo pipefail
 tidegate=$1 folder=$(mktemp -d) port=${PORT:-18080} pids=()
 trap 'kill "${pids[@]}"; wait; rm -rf "$folder"' EXIT

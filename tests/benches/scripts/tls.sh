@@ -1,5 +1,6 @@
 #!/bin/bash
-# `make bench WHAT=tls`: curl reads the same stored batches from the page cache, plain by `sendfile` and with TLS by copying, in turn.
+# `make bench WHAT=tls`: curl reads the same stored batches from the page cache, plain by `sendfile` and with TLS by
+# copying, in turn.
 # One partition has MIB mebibytes (at most 1000). Each measurement reads it READS times on one connection.
 set -euo pipefail
 tidegate=$1 folder=$(mktemp -d) port=${PORT:-18443} mib=${MIB:-512} pid=
