@@ -43,7 +43,7 @@ impl Broker {
 
         let mut first = Offset::MAX;
         for node in state.replicas.iter().copied().filter(|node| image.online_since(*node).is_some()) {
-            // A replica that is catching up relies on this (`partition/continuity.rs`).
+            // A replica that is catching up relies on this (`partition/replication/continuity.rs`).
             if !state.in_sync.contains(&node) {
                 return Offset::ZERO;
             }
@@ -58,7 +58,7 @@ impl Broker {
 
     /// Raises the tombstone floor of a partition. Returns whether all online nodes know it, so that none lets a reader
     /// pass a removed tombstone without a gap.
-    async fn announce_floor(
+    pub(super) async fn announce_floor(
         self,
         topic: Arc<Topic>,
         partition: PartitionIndex,
@@ -72,21 +72,21 @@ impl Broker {
 
         let last = Tombstone { epoch: last.epoch, offset: last.offset };
         if image.topic(topic.name.as_str()).is_none_or(|now| !now.history.covers(partition, last)) {
-            // A replica may have returned since the run began.
-            if self.first_needed_tombstone(PartitionRef::new(&topic, partition)).await <= last.offset
-                && last.offset < tombstones_from
-            {
-                return false;
-            }
             let command =
                 Command::AlterHistory { id: topic.id, change: HistoryChange::RemoveTombstones { partition, last } };
             if !matches!(self.propose(command).await, Ok(Ok(_))) {
                 return false;
             }
         }
-        match self.controller() {
-            Some(controller) => controller.spread(self.metadata().version).await,
-            None => true,
+        if let Some(controller) = self.controller()
+            && !controller.spread(self.metadata().version).await
+        {
+            return false;
         }
+
+        // A replica may have returned since the run began. One that returns later knows the floor. Records without a
+        // key are also removed after `tombstones_from`.
+        last.offset >= tombstones_from
+            || last.offset < self.first_needed_tombstone(PartitionRef::new(&topic, partition)).await
     }
 }

@@ -130,8 +130,10 @@ impl OwnPartitions {
         to: Offset,
         max_bytes: usize,
     ) -> Option<(Bytes, Offset)> {
-        let replica =
-            self.registry.replica(of.id, of.partition).filter(|replica| replica.offsets().has_records(epoch, to))?;
+        let replica = self
+            .registry
+            .replica(of.id, of.partition)
+            .filter(|replica| replica.offsets().has_records(epoch, to) && !replica.may_have_deleted_values())?;
         let found = replica.read::<Bytes>(from, to, max_bytes, &self.in_flight).await.ok()??;
         let found = replica.offsets().has_records(epoch, to).then_some(found)?;
         if replica.offsets().role.refusal().is_some() {

@@ -1,5 +1,7 @@
 //! The log behind a cursor changes in a cluster.
 
+use std::time::Duration;
+
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tidegate_tests::guarded::Caller;
@@ -50,12 +52,20 @@ fn no_replica_has_a_value_whose_tombstone_is_removed() {
     }
     assert_eq!(without_other(leader.stream("at=earliest").unwrap().events), ["null"]);
 
-    // An offline replica holds no tombstone back. All keys differ, so it misses no record.
+    // Node 2 misses no record: the segment for the next compaction is written before it stops.
+    let set_ratio =
+        |ratio| leader.must("PATCH", "/v1/topics/t", &json!({"config": {"min.cleanable.dirty.ratio": ratio}}));
+    set_ratio("1").unwrap();
+    for _ in 0..3 {
+        std::thread::sleep(Duration::from_millis(30));
+        leader.write(0, "other").unwrap();
+    }
     nodes.signal(2, Signal::TERM).unwrap();
     nodes.ended(2).unwrap();
-    let mut keys = 0..;
+
+    // An offline replica holds no tombstone back.
+    set_ratio("0").unwrap();
     let is_removed = || {
-        send(json!({"key": keys.next()?.to_string(), "value": "other"}));
         let answer =
             leader.call("GET", &format!("/v1/topics/t/partitions/0/records/{tombstone}"), &Value::Null).ok()?;
         (answer.status == 404).then_some(())
@@ -66,6 +76,23 @@ fn no_replica_has_a_value_whose_tombstone_is_removed() {
     shift(&nodes, "t", &[&[2]]);
     let read = nodes.until("the stream is read", || leader.stream("at=earliest").ok()).unwrap();
     assert_eq!(without_other(read.events), [""; 0]);
+}
+
+/// Node 2 has compacted the tombstone, so it has no deleted value.
+#[test]
+fn a_replica_that_has_compacted_is_not_copied_anew() {
+    let mut nodes = Nodes::new(3).unwrap();
+    nodes.set_all("log.cleaner.backoff.ms", "20").start_all().unwrap();
+    place(&nodes, "t", &[&[1, 2]], &table_config());
+    let leader = Caller::anonymous(nodes.at.client(1));
+    leader.write(0, "gone other").unwrap();
+    remove_a_tombstone(&leader);
+
+    nodes.signal(2, Signal::TERM).unwrap();
+    nodes.ended(2).unwrap();
+    nodes.start_all().unwrap();
+    shift(&nodes, "t", &[&[2]]);
+    assert!(!nodes.log(2).contains("copied anew"));
 }
 
 /// All nodes are lost, and an older copy of one goes on. The reader has seen epochs that the copy does not know.

@@ -7,12 +7,18 @@ use tidegate_tests::http;
 use tidegate_tests::live::{Socket, Stream};
 use tokio_tungstenite::tungstenite::{ClientRequestBuilder, client};
 
-use super::{Caller, NULL, audited, follow, node_with, until, write};
+use super::{Caller, NULL, audited, follow, node_with, shown, until, write};
 
 fn closes(socket: &mut Socket, code: &str) -> u64 {
     let error = until(socket, &["error"]);
     assert_eq!(error["problem"]["code"], code, "{error}");
     until(socket, &["close"])["code"].as_u64().unwrap()
+}
+
+fn until_a_fetch_waits(admin: &Caller) {
+    let waits = "tidegate_waiting_requests{api=\"fetch\"} ";
+    let is_waiting = |page: String| page.lines().any(|line| line.strip_prefix(waits).is_some_and(|count| count != "0"));
+    assert!((0..10_000).any(|_| is_waiting(admin.call("GET", "/metrics", &NULL).unwrap().text())));
 }
 
 fn stream(caller: &Caller, topic: &str) -> Stream {
@@ -69,9 +75,7 @@ fn readers_end_with_their_right() {
     let poll = std::thread::spawn(move || {
         poller.call("GET", "/v1/topics/a/partitions/0/records?offset=1&max_wait_ms=50000", &NULL).unwrap()
     });
-    let waits = "tidegate_waiting_requests{api=\"fetch\"} ";
-    let is_waiting = |page: String| page.lines().any(|line| line.strip_prefix(waits).is_some_and(|count| count != "0"));
-    assert!((0..10_000).any(|_| is_waiting(node.admin.call("GET", "/metrics", &NULL).unwrap().text())));
+    until_a_fetch_waits(&node.admin);
 
     node.admin.alter("remove", "alice", &["allow read topic a"]).unwrap();
     write(&node.admin, "a", "after");
@@ -140,4 +144,21 @@ fn handshakes_take_subprotocols_and_tickets() {
     let mut large = Socket::open(address, false).unwrap();
     large.send(&json!({"op": "hello", "token": admin.token, "client": "x".repeat(70_000)})).unwrap();
     assert_eq!(large.frame().unwrap()["code"], 1009);
+}
+
+/// The member has not got the records of its refused poll, so it gets no time to process them.
+#[test]
+fn a_refused_poll_leaves_only_the_session_timeout() {
+    let node = node_with(&["a"], &[]);
+    let alice = node.admin.user("alice", &["allow read topic a", "allow read group g"]).unwrap();
+    let join = json!({"topics": ["a"], "session_timeout_ms": 6_000, "max_poll_interval_ms": 600_000});
+    let cursor = alice.must("PUT", "/v1/groups/g/members/m", &join).unwrap()["cursor"].take();
+    let body = json!({"cursor": cursor, "max_wait_ms": 50_000});
+    let poll = std::thread::spawn(move || alice.call("POST", "/v1/groups/g/members/m/poll", &body).unwrap());
+    until_a_fetch_waits(&node.admin);
+
+    node.admin.alter("remove", "alice", &["allow read topic a"]).unwrap();
+    write(&node.admin, "a", "after");
+    assert_eq!(poll.join().unwrap().status, 403);
+    shown(&node.admin, "/v1/groups/g", |group| group["state"] == "empty");
 }

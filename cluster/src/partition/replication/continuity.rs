@@ -4,14 +4,13 @@
 //! The leader removes a tombstone after `delete.retention.ms`. A follower that was away for longer may have the value
 //! and never get the tombstone. It cannot tell which records it has missed, so it copies the whole log again. No
 //! replica removes tombstones while another one is online and out of sync, so a slow copy misses none.
-//!
-//! A follower that returns with such a tombstone begins again too, unless it has compacted it: it would serve the
-//! deleted value.
 
 use std::time::Duration;
 
 use tidegate_types::{BatchHeader, LeaderEpoch, Offset};
 use tokio::time::Instant;
+
+use crate::metadata::history::Tombstone;
 
 /// How long a replica can be sure that it gets the tombstones of all its values. After a start it cannot.
 #[derive(Debug, Default)]
@@ -22,6 +21,8 @@ pub(crate) struct Continuity {
     /// The epoch in which a first copy has begun, until the replica has all records. Another leader may have compacted
     /// further.
     copying_in: Option<LeaderEpoch>,
+    /// The last tombstone that was removed when the replica was empty. It has never got the value.
+    pub(super) copied_after: Option<Tombstone>,
 }
 
 /// A replica when its leader has answered a fetch.

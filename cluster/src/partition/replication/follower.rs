@@ -243,6 +243,11 @@ impl Follower {
             return Err(FollowError::NotLeading);
         }
 
+        if self.partition()?.may_have_deleted_values() {
+            let log_start = self.partition()?.reader.log_start();
+            return self.begin_again(log_start).await.map(|()| true);
+        }
+
         let received =
             self.call(ReplicaCall::Fetch { ends: LogEnds { log_end, synced_end }, known: *known, trouble }).await?;
         let (log_start, high_watermark, age_ms) = match received.response {
@@ -260,10 +265,8 @@ impl Follower {
         let bytes = received.batches.len();
         let batches = self.parse(received.batches)?;
         let has_gaps = lacks_records(batches.iter().map(|batch| &batch.header), log_end, high_watermark);
-        if self.partition()?.may_have_deleted_values(self.epoch, high_watermark, has_gaps) {
-            tracing::warn!(partition = %self.partition()?.id(), "the replica may have missed tombstones, and is copied anew");
-            metrics::counter!("tidegate_replicas_discarded_total").increment(1);
-            return self.with_log(None, move |log| log.begin_at(log_start).map(|()| true)).await;
+        if !self.partition()?.note_fetch(self.epoch, high_watermark) && has_gaps {
+            return self.begin_again(log_start).await.map(|()| true);
         }
 
         if bytes > 0 {
@@ -279,6 +282,13 @@ impl Follower {
         let pause = self.partition().map(|partition| partition.context.links.throttle(partition.id(), bytes))?;
         pause.await;
         Ok(has_gaps)
+    }
+
+    /// Removes all records, so that the log is copied anew.
+    async fn begin_again(&self, log_start: Offset) -> Result<(), FollowError> {
+        tracing::warn!(partition = %self.partition()?.id(), "the replica may have deleted values, and is copied anew");
+        metrics::counter!("tidegate_replicas_discarded_total").increment(1);
+        self.with_log(None, move |log| log.begin_at(log_start)).await
     }
 
     /// Asks the leader about an old batch that is the last one and begins an epoch. No CRC covers the epoch. If another

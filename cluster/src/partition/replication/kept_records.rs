@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::continuity::Fetch;
 use crate::metadata::evidence::LogTip;
+use crate::metadata::history::Tombstone;
 use crate::partition::Partition;
 
 /// The last epochs in a follower's list. No batch can confirm an epoch without records, so such an entry may be wrong.
@@ -41,14 +42,9 @@ impl Partition {
         state.is_some_and(|state| !state.in_sync.contains(&self.context.links.node().node_id))
     }
 
-    /// Whether this replica may have values whose tombstones the leader of `epoch` has removed. `has_gaps` says that
-    /// compaction has removed records from the fetched batches.
-    pub(super) fn may_have_deleted_values(
-        &self,
-        epoch: LeaderEpoch,
-        leaders_high_watermark: Offset,
-        has_gaps: bool,
-    ) -> bool {
+    /// Notes a fetch from the leader of `epoch`. Returns whether that leader still has each tombstone which this
+    /// replica lacks.
+    pub(super) fn note_fetch(&self, epoch: LeaderEpoch, leaders_high_watermark: Offset) -> bool {
         let log_end = self.offsets().log_end;
         let fetch = Fetch {
             at: Instant::now(),
@@ -58,17 +54,25 @@ impl Partition {
             has_all: log_end >= leaders_high_watermark,
         };
         let retention = Duration::from_millis(self.config.borrow().delete_retention_ms.unsigned_abs());
-        let is_sure = self.continuity.lock().note(fetch, retention);
-        !is_sure
-            && (has_gaps || self.last_removed_tombstone().is_some_and(|last| last >= self.compactor.compacted_end()))
+        self.continuity.lock().note(fetch, retention)
     }
 
-    /// The offset of the last tombstone that any replica has removed, if the topic is still compacted.
-    fn last_removed_tombstone(&self) -> Option<Offset> {
+    /// Whether this replica may have values whose tombstones the others have removed while it was offline. It must
+    /// neither serve readers nor join the in-sync replicas.
+    pub(crate) fn may_have_deleted_values(&self) -> bool {
+        let Some(removed) = self.last_removed_tombstone() else { return false };
+        let copied_after = &mut self.continuity.lock().copied_after;
+        if self.offsets().log_end <= self.reader.log_start() {
+            *copied_after = Some(removed);
+        }
+        *copied_after < Some(removed) && self.is_out_of_sync() && self.compactor.compacted_end() <= removed.offset
+    }
+
+    /// The last tombstone that any replica has removed, if the topic is still compacted.
+    fn last_removed_tombstone(&self) -> Option<Tombstone> {
         let image = &self.context.metadata.borrow().image;
         let topic = image.topic(self.id().topic.as_str()).filter(|topic| topic.config.cleanup_policy.compact)?;
-        let removed = topic.history.removed.get(&self.id().partition)?;
-        Some(removed.last_tombstone?.offset)
+        topic.history.removed.get(&self.id().partition)?.last_tombstone
     }
 }
 

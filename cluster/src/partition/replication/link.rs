@@ -150,6 +150,7 @@ impl Shared {
     /// Runs one session after the other. A node that is not online has none.
     async fn run(mut self, leader: NodeId, mut calls: mpsc::Receiver<Call>) {
         let me = self.node.node_id;
+        let mut last_period = None;
         for number in 0.. {
             let online = self
                 .metadata
@@ -157,6 +158,11 @@ impl Shared {
                 .await
                 .map(|now| now.image.online_since(me));
             let Ok(Some(online_since)) = online else { return };
+            if last_period.replace(online_since).is_some_and(|last| last != online_since) {
+                // These callers did not know what has happened while the node was offline.
+                while calls.try_recv().is_ok() {}
+            }
+
             match self.session(leader, SessionId { online_since, number }, &mut calls).await {
                 Ok(()) => return,
                 Err(error) => tracing::debug!(%leader, %error, "the replication session has ended"),

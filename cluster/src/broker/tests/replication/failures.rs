@@ -257,3 +257,23 @@ async fn a_new_replica_joins_a_leader_that_learns_of_it_late() {
     cluster.until_in_sync(A, &[A, B, C]).await;
     cluster.stop().await;
 }
+
+/// B was offline when the compaction began, and is back before the tombstone is removed. It has not compacted it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_returns_during_a_compaction_keeps_the_tombstone() {
+    let mut cluster = Cluster::start(2, &[("cleanup.policy", "compact"), ("min.insync.replicas", "1")]).await;
+    cluster.write(A, "a").await.unwrap();
+    let last = tidegate_storage::Removal { epoch: cluster.state().leader_epoch, offset: Offset::ZERO };
+    let leader = cluster.brokers[A].clone();
+    let topic = Arc::clone(&cluster.topic);
+    let may_remove = || leader.clone().announce_floor(Arc::clone(&topic), FIRST, Offset::MAX, last);
+
+    cluster.crash(B).await;
+    cluster.until_in_sync(A, &[A]).await;
+    assert!(may_remove().await);
+
+    cluster.restart(B).await;
+    cluster.until_in_sync(A, &[A, B]).await;
+    assert!(!may_remove().await);
+    cluster.stop().await;
+}
