@@ -101,7 +101,7 @@ clients: setup-test ## Make clients in TypeScript, Python, Go and Java from the 
 docs: node ## Write the guide's tables anew from the code
 	UPDATE=1 tests/run --suite guide::tables
 
-faults: faults/$(or $(WHAT),cluster) ## Run a long campaign of faults (WHAT=cluster, crash, chaos or churn; WHAT=help lists their settings)
+faults: faults/$(or $(WHAT),cluster) ## Run a long campaign of faults (WHAT=cluster, transactions, bank, crash, chaos or churn; WHAT=help lists their settings)
 
 bench: bench/$(or $(WHAT),node) ## Measure a node, and write docs/BENCHMARKS.md (WHAT=live, kafka and others; WHAT=help lists them with their settings)
 
@@ -120,6 +120,12 @@ test/console: node ## Run the console's browser tests (FLIGHTS=path/to/flights.c
 faults/cluster: harness ## Kill, pause and cut off the controller and other nodes, and check each failover and each record (ROUNDS=100; ARGS="kill pause partition scale leaders records"; for records MINUTES=60 SEED=n EVENTS=kill,power-cut NODES=5 ACCOUNTS=1 KEEP=1)
 	@exec $(BIN)/harness faults $(ARGS)
 
+faults/transactions: harness ## Run transactions and every kind of reader under all faults, and look for anomalies (MINUTES=60 SEED=n EVENTS=kill,clock-jump HOLD=15 ACCOUNTS=1 KEEP=1)
+	@exec $(BIN)/harness faults transactions
+
+faults/bank: setup-python harness ## Let workers book transfers while they and the nodes are killed, and check the books (DATA=path/to/flights.csv.zip WORKER_KILLS=100 NODE_KILLS=20 SEED=n)
+	@exec $(BIN)/harness faults bank
+
 faults/crash: node ## Play random histories on a bad disk (SEED=n to begin at one, SECONDS_EACH=60, 0 is until one fails), cut it off at every write, and kill nodes
 	SEED=$(or $(SEED),$(shell date +%s)000000) SECONDS_EACH=$(SECONDS_EACH) $(CARGO) test $(RELEASE) -p tidegate-storage -p tidegate-tests --lib history:: -- --nocapture
 	tests/run --unit crash
@@ -137,6 +143,17 @@ bench/node: benches ## Measure a node beside its limits, and write docs/BENCHMAR
 bench/kafka: benches ## Measure beside Kafka, which it fetches (ARGS="one-node many-partitions three-nodes groups" ROUNDS=3)
 	@.ci/setup kafka
 	@exec tests/benches/scripts/kafka.py $(BIN) $(ARGS)
+
+bench/commits: node ## Measure transactions beside Kafka and a plain produce (ROUNDS=3; ARGS=--alone leaves Kafka out)
+	@.ci/setup kafka
+	@exec tests/benches/scripts/commits.py $(BIN)/tidegate $(ARGS)
+
+bench/aborts: node ## Measure memory, starts and fetches with many transactions (ABORTED=1000000 OPEN=10000)
+	@.ci/setup kafka
+	@exec tests/benches/scripts/aborts.py $(BIN)/tidegate
+
+bench/instructions: node ## Count the instructions of requests beside an earlier build; needs valgrind (BASELINE=path)
+	@exec tests/benches/scripts/instructions.py $(BIN)/tidegate $(BASELINE)
 
 bench/baseline: node ## Measure produces and fetches on three nodes beside an earlier build (BASELINE=path ROUNDS=6)
 	@exec tests/benches/scripts/baseline.py $(BIN)/tidegate $(BASELINE)

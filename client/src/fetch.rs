@@ -1,5 +1,6 @@
 //! Reads records as JSON, as stored batches or as a single value, and the offsets of a partition.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -26,7 +27,7 @@ pub enum StartPosition {
     /// At the earliest record.
     #[default]
     Earliest,
-    /// At the high watermark, before new records.
+    /// At the last stable offset, before new records.
     Latest,
     /// At this offset.
     Offset(u64),
@@ -44,7 +45,7 @@ pub enum OffsetReset {
     Error,
     /// Reading starts at the earliest record.
     Earliest,
-    /// Reading starts at the high watermark.
+    /// Reading starts at the last stable offset.
     Latest,
 }
 
@@ -110,11 +111,13 @@ pub struct FetchedRecords {
     pub records: Vec<Record>,
     /// The offset for the next fetch.
     pub next_offset: u64,
-    /// The high watermark. Records below it can be read.
+    /// The high watermark. Records below it are acknowledged.
     pub high_watermark: u64,
+    /// No transaction is open below this offset. `None` from a server without transactions.
+    pub last_stable_offset: Option<u64>,
     /// The earliest offset.
     pub log_start_offset: u64,
-    /// Whether all acknowledged records are below `next_offset`.
+    /// Whether all readable records are below `next_offset`.
     pub caught_up: bool,
     /// The recommended pause before the next fetch.
     #[serde(default)]
@@ -128,8 +131,10 @@ pub struct FetchedBatches {
     pub bytes: Bytes,
     /// The offset for the next fetch.
     pub next_offset: u64,
-    /// The high watermark. Records below it can be read.
+    /// The high watermark. Records below it are acknowledged.
     pub high_watermark: u64,
+    /// No transaction is open below this offset. `None` from a server without transactions.
+    pub last_stable_offset: Option<u64>,
     /// The earliest offset.
     pub log_start_offset: u64,
 }
@@ -154,11 +159,13 @@ impl FetchedRecords {
 
 impl FetchedBatches {
     /// Parses a response. It must consist of complete batches whose offsets increase from `start` on and end at
-    /// `next-offset`. Otherwise records could be skipped, or the same request repeated for ever.
+    /// `next-offset`. Otherwise records could be skipped, or the same request repeated for ever. Only a server with
+    /// transactions may go on later, after markers and aborted records below its last stable offset.
     pub(crate) fn read(answer: &Answer, start: Option<u64>) -> Result<Self, Error> {
         let fetched = Self {
             next_offset: answer.header("next-offset")?,
             high_watermark: answer.header("high-watermark")?,
+            last_stable_offset: answer.header("last-stable-offset").ok(),
             log_start_offset: answer.header("log-start-offset")?,
             bytes: answer.body.clone(),
         };
@@ -186,7 +193,7 @@ impl FetchedBatches {
             rest = rest.slice(batch.bytes().len()..);
         }
         match end.or(start) {
-            Some(end) if end != self.next_offset => {
+            Some(end) if !(end..=end.max(self.last_stable_offset.unwrap_or(0))).contains(&self.next_offset) => {
                 Some(format!("it ends before offset {end} and says that it goes on at {}", self.next_offset))
             }
             _ => None,
@@ -213,8 +220,7 @@ pub struct StoredValue {
 pub enum OffsetQuery {
     /// The earliest offset.
     Earliest,
-    /// The offset after the last acknowledged record. The query fails with `leader-unavailable` while the leader does
-    /// not know it.
+    /// The last stable offset. The query fails with `leader-unavailable` while the leader does not know it.
     Latest,
     /// The record with the largest timestamp.
     MaxTimestamp,
@@ -229,7 +235,7 @@ pub struct Offsets {
     pub partition: u32,
     /// The first stored offset.
     pub earliest_offset: u64,
-    /// The high watermark: the offset of the next readable record.
+    /// The high watermark: the offset after the last acknowledged record.
     pub latest_offset: u64,
     /// The offset below which all transactions are finished.
     pub last_stable_offset: u64,
@@ -268,6 +274,25 @@ pub(crate) fn batches_call(topic: &str, partition: u32, fetch: &Fetch) -> Call {
     fetch.on(call).bounded(ResponseLimit::Batches(fetch.bytes()))
 }
 
+fn records_call(topic: &str, partition: u32, fetch: &Fetch) -> Call {
+    let call = Call::new(Method::GET, in_partition(topic, &partition.to_string(), "records"));
+    let bound = ResponseLimit::Bytes(fetch.bytes().max(JSON_RECORD_BYTES) + JSON_AROUND_BYTES);
+    fetch.on(call).query_if("max_records", fetch.max_records).bounded(bound)
+}
+
+/// Fetches the first of the last `records` records. Only the server knows which offsets have records.
+pub(crate) fn tail_call(topic: &str, partition: u32, records: u64) -> Call {
+    let from = StartPosition::Tail(records.min(Offset::MAX.get()));
+    records_call(topic, partition, &Fetch { from, max_records: Some(1), max_bytes: Some(1), ..Fetch::default() })
+}
+
+/// Parses the response to [`tail_call`].
+pub(crate) fn read_tail(answer: &Answer) -> Result<Range<u64>, Error> {
+    let page = FetchedRecords::read(answer, None)?;
+    let start = page.records.first().map_or(page.next_offset, |record| record.offset);
+    Ok(start..page.last_stable_offset.unwrap_or(page.high_watermark))
+}
+
 pub(crate) fn offsets_call(topic: &str, partition: u32, query: Option<OffsetQuery>) -> Call {
     let call = Call::new(Method::GET, in_partition(topic, &partition.to_string(), "offsets"));
     match query {
@@ -286,10 +311,16 @@ impl Client {
     /// A problem `topic-not-found`, `partition-not-found` or `offset-out-of-range`; [`Error::Answer`] for an
     /// inconsistent response; errors of any call.
     pub async fn fetch(&self, topic: &str, partition: u32, fetch: &Fetch) -> Result<FetchedRecords, Error> {
-        let call = Call::new(Method::GET, in_partition(topic, &partition.to_string(), "records"));
-        let bound = ResponseLimit::Bytes(fetch.bytes().max(JSON_RECORD_BYTES) + JSON_AROUND_BYTES);
-        let answer = self.send(&fetch.on(call).query_if("max_records", fetch.max_records).bounded(bound)).await?;
-        FetchedRecords::read(&answer, fetch.start())
+        FetchedRecords::read(&self.send(&records_call(topic, partition, fetch)).await?, fetch.start())
+    }
+
+    /// Returns the offsets that hold the last `records` records of a partition. The range ends at the last stable
+    /// offset. Markers and aborted records make it longer than `records`.
+    ///
+    /// # Errors
+    /// As [`Client::fetch`].
+    pub async fn tail_offsets(&self, topic: &str, partition: u32, records: u64) -> Result<Range<u64>, Error> {
+        read_tail(&self.send(&tail_call(topic, partition, records)).await?)
     }
 
     /// Returns stored batches of one partition. [`Fetch::max_records`] has no effect.
@@ -341,13 +372,29 @@ mod tests {
         bytes
     }
 
+    fn fetched(bytes: Vec<u8>, next_offset: u64, last_stable_offset: Option<u64>) -> FetchedBatches {
+        FetchedBatches {
+            bytes: bytes.into(),
+            next_offset,
+            high_watermark: 100,
+            last_stable_offset,
+            log_start_offset: 0,
+        }
+    }
+
+    /// A server with transactions may pass offsets up to its last stable offset, and never goes back.
+    #[test]
+    fn passed_offsets_are_stable() {
+        let is_accepted = |next| fetched(batch(5, 3), next, Some(20)).contradiction(Some(5)).is_none();
+        assert_eq!([7, 8, 20, 21].map(is_accepted), [false, true, true, false]);
+    }
+
     /// A response is accepted only if it has complete batches in order that end at the next offset.
     #[test]
     fn inconsistent_responses() {
         let two = || [batch(5, 3), batch(8, 2)].concat();
         let is_accepted = |bytes: Vec<u8>, next_offset: u64, start: Option<u64>| {
-            let fetched = FetchedBatches { bytes: bytes.into(), next_offset, high_watermark: 100, log_start_offset: 0 };
-            fetched.contradiction(start).is_none()
+            fetched(bytes, next_offset, None).contradiction(start).is_none()
         };
         for (what, bytes, next_offset, start, wanted) in [
             ("whole", two(), 10, Some(5), true),

@@ -2,7 +2,7 @@
 //!
 //! Values keep their exact bytes. An error says whether the call may have had side effects. A
 //! [`Client`] tries the next server only if no connection could be made, and repeats a call only with a new token after
-//! a 401. A [`Producer`] repeats requests, and writes each record once.
+//! a 401. A [`Producer`] repeats requests, and writes each record once. So do the calls of a [`transaction`].
 //!
 //! ```no_run
 //! use tidegate_client::{Client, Fetch, NewRecord, NewTopic, ProduceOptions};
@@ -49,7 +49,8 @@
 //! | [`producer`], [`identity`] | batching, retries, acknowledgements; producer ids |
 //! | [`partitioner`] | the partition of records that do not name one |
 //! | [`consumer`] | reading partitions in order, with prefetch |
-//! | [`group_consumer`] | a member of a consumer group |
+//! | [`group_consumer`] | a member of a consumer group; a worker that writes each result once |
+//! | [`transaction`] | records and offsets that are committed together |
 //! | [`follower`] | following a topic over a WebSocket |
 //!
 //! The crate's root exports the public modules of three private folders:
@@ -60,6 +61,7 @@
 //! | | [`cluster`] (`node_status.rs`) | a node's readiness, version and clock |
 //! | | `members`, `moves` | changing the nodes; moving replicas and leaders |
 //! | | [`group`] | consumer groups and their offsets |
+//! | | `transactions` | listing, describing and aborting transactions |
 //! | | [`security`] | tokens, users, ACLs and quotas |
 //! | | [`backup`] | what a backup saves besides records |
 //! | `auth` | [`token_source`], [`oauth`], `password` | tokens that are replaced before they end, and their sources |
@@ -83,6 +85,7 @@ pub mod produce;
 pub mod producer;
 pub mod record;
 pub mod serializer;
+pub mod transaction;
 mod transport;
 
 pub use admin::description::{
@@ -94,6 +97,7 @@ pub use admin::members::{NodeVersions, UpgradePlan};
 pub use admin::moves::{Election, MoveGoal, MovePlan, MovingPartition, PlannedMove, ProposedMove, Reassignment};
 pub use admin::node_status::Liveness;
 pub use admin::topics::{NewTopic, TopicChange};
+pub use admin::transactions::{Aborted, TransactionDescription, TransactionPartition};
 pub use admin::{backup, description, group, node_status as cluster, security, topics};
 pub use auth::oauth::OAuthClient;
 pub use auth::secret::Secret;
@@ -105,12 +109,13 @@ pub use error::{Error, Problem};
 pub use fetch::{Fetch, FetchedBatches, FetchedRecords, OffsetQuery, OffsetReset, Offsets, StartPosition, StoredValue};
 pub use follower::{Followed, Follower};
 pub use group_consumer::{
-    GroupConsumer, GroupConsumerBuilder, GroupGap, GroupPoll, GroupPosition, GroupRecord, RebalanceListener,
+    GroupConsumer, GroupConsumerBuilder, GroupGap, GroupPoll, GroupPosition, GroupRecord, RebalanceListener, Worker,
 };
 pub use identity::{BoundProducer, ProducerIdentity};
 pub use partitioner::Partitioner;
 pub use produce::{Acks, AppendedBatches, Lines, ProduceOptions, Produced, ProducedLines, RecordPosition};
 pub use producer::{Delivery, Producer, ProducerBuilder, ProducerConfig, ProducerError, ProducerMetrics};
 pub use record::{Header, NewRecord, Record, Value};
+pub use transaction::{ClaimedName, Committed, ProducedPart, Step, Transaction, TransactionOptions};
 pub use transport::headers::RequestHeaders;
 pub use transport::{headers, tls};

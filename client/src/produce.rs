@@ -258,6 +258,26 @@ impl Client {
         Produced::read(&self.send(&options.on(call)).await?, options.acks, records.len())
     }
 
+    /// Writes records to one partition, unless a record stands at or after `expected_offset` or the log is shorter.
+    /// Markers and aborted records take offsets too, so the first record can get a later one.
+    ///
+    /// # Errors
+    /// A problem `offset-mismatch` with `records_end`, also after an earlier try whose answer was lost;
+    /// `transaction-conflict` while the partition has an open transaction; else as [`Client::produce_to`].
+    pub async fn produce_at(
+        &self,
+        topic: &str,
+        partition: u32,
+        expected_offset: u64,
+        records: &[NewRecord],
+        options: &ProduceOptions,
+    ) -> Result<Produced, Error> {
+        let path = ["topics", topic, "partitions", &partition.to_string(), "records"];
+        let call = Call::new(Method::POST, path).query("expected_offset", &expected_offset);
+        let call = call.json(&Envelope { records })?;
+        Produced::read(&self.send(&options.on(call)).await?, options.acks, records.len())
+    }
+
     /// Writes a stream of records. The server writes it in parts as it arrives.
     ///
     /// # Errors

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tidegate_types::topic_config::Durability;
-use tidegate_types::{BatchBuilder, Offset, ProducerStamp, RecordBatch, RecordSet, Timestamp};
+use tidegate_types::{
+    BatchBuilder, LeaderEpoch, Offset, Outcome, ProducerEpoch, ProducerStamp, RecordBatch, RecordSet, Timestamp,
+};
 use tokio::sync::oneshot;
 
 use crate::admission::Permit;
@@ -24,6 +26,46 @@ pub enum Acks {
     All,
 }
 
+/// Tells a partition to end a transaction. It names exactly one, so a late copy ends no other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Marker {
+    /// The producer of the transaction's batches.
+    pub(crate) producer: ProducerEpoch,
+    /// The offset of the transaction's first batch, if the producer may use its epoch again. Otherwise the marker is
+    /// written with the next epoch, so that the partition refuses late batches.
+    pub(crate) first_offset: Option<Offset>,
+    pub(crate) outcome: Outcome,
+    /// The leader epoch of the coordinator.
+    pub(crate) coordinator_epoch: LeaderEpoch,
+}
+
+impl Marker {
+    /// Whether the marker ends the transaction that `producer` has begun at `first_offset`.
+    pub(crate) fn ends(&self, producer: ProducerEpoch, first_offset: Offset) -> bool {
+        self.producer == producer && self.first_offset.is_none_or(|meant| meant == first_offset)
+    }
+
+    /// Whether a partition that misses the marker ends the transaction in the same way, by asking its coordinator.
+    pub(crate) fn may_be_lost(&self) -> bool {
+        self.outcome == Outcome::Abort && self.first_offset.is_none()
+    }
+
+    /// The producer in the header of the marker's batch.
+    pub(crate) fn written_as(&self) -> ProducerEpoch {
+        let raise = i16::from(self.first_offset.is_none());
+        ProducerEpoch { epoch: self.producer.epoch.saturating_add(raise), ..self.producer }
+    }
+}
+
+/// The result of a [`Marker`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct MarkerReceipt {
+    /// Whether this copy of the marker was written.
+    pub(crate) has_ended: bool,
+    /// Whether the last stable offset has reached the offset that the sender has named.
+    pub(crate) is_visible: bool,
+}
+
 /// The records of one request for one partition. They stay together in the log.
 #[derive(Debug)]
 pub enum Payload {
@@ -36,6 +78,8 @@ pub enum Payload {
     },
     /// Validated batches. They are written as they are, all or none.
     Batches(Vec<RecordBatch>),
+    /// The end of a transaction. The leader makes its batch, if it needs one.
+    Marker(Marker),
 }
 
 impl Payload {
@@ -45,6 +89,7 @@ impl Payload {
         let (records, batches) = match self {
             Self::Records { set, producer } => (producer.map(|stamp| (stamp, count(set.len() as u64))), &[][..]),
             Self::Batches(batches) => (None, batches.as_slice()),
+            Self::Marker(_) => (None, &[][..]),
         };
         records
             .into_iter()
@@ -54,7 +99,7 @@ impl Payload {
     /// The offset at which copied batches have to be written; `None` for other payloads.
     pub(crate) fn required_offset(&self) -> Option<Offset> {
         match self {
-            Self::Records { .. } => None,
+            Self::Records { .. } | Self::Marker(_) => None,
             Self::Batches(batches) => batches.first().and_then(RecordBatch::kept_offset),
         }
     }
@@ -64,6 +109,7 @@ impl Payload {
         let (set, producer) = match self {
             Self::Records { set, producer } => (set, producer),
             Self::Batches(batches) => return batches,
+            Self::Marker(_) => unreachable!("markers have their own call"),
         };
         let mut builder = BatchBuilder::with_capacity(set.bytes());
         builder.push(&set);
@@ -78,6 +124,7 @@ impl Payload {
         match self {
             Self::Records { set, .. } => set.len() as u64,
             Self::Batches(batches) => batches.iter().map(RecordBatch::offset_count).sum(),
+            Self::Marker(_) => 0,
         }
     }
 }
@@ -169,13 +216,15 @@ pub(crate) struct Append {
     pub(crate) was_held: bool,
     /// The number of the topic's partitions that the gateway has known, if the way of a retry depends on it.
     pub(crate) known_partitions: Option<u32>,
+    /// The condition: the log has reached this offset, and has no record from there on.
+    pub(crate) expected_offset: Option<Offset>,
     pub(crate) reply: AppendReply,
     pub(crate) redirect: Option<Box<dyn Redirect>>,
 }
 
 /// Takes an append that a partition has not written when its leadership ends.
 pub(crate) trait Redirect: std::fmt::Debug + Send {
-    fn forward(self: Box<Self>, payload: Payload, bytes: usize, reply: AppendReply);
+    fn forward(self: Box<Self>, payload: Payload, bytes: usize, expected_offset: Option<Offset>, reply: AppendReply);
 }
 
 impl Append {
@@ -186,21 +235,37 @@ impl Append {
             bytes,
             was_held: false,
             known_partitions: None,
+            expected_offset: None,
             reply,
             redirect: None,
         }
     }
 
+    /// The batch of a transaction, which is an append of its own. Appends without stamps are not checked.
+    pub(crate) fn transactional_batch(&self) -> Option<&RecordBatch> {
+        let Some(Payload::Batches(batches)) = &self.payload else { return None };
+        batches.first().filter(|batch| batch.is_transactional() && !self.stamps.is_empty())
+    }
+
     /// Passes the append on to the next leader if it may be, or else answers it with `error`.
     pub(crate) fn turn_away(self, error: &Error) {
         match self.redirect.zip(self.payload) {
-            Some((redirect, payload)) => redirect.forward(payload, self.bytes, self.reply),
+            Some((redirect, payload)) => redirect.forward(payload, self.bytes, self.expected_offset, self.reply),
             None => self.reply.send(Err(error.clone())),
         }
     }
 
     pub(crate) fn lookup(stamps: BatchStamps, reply: AppendReply) -> Self {
-        Self { stamps, payload: None, bytes: 0, was_held: false, known_partitions: None, reply, redirect: None }
+        Self {
+            stamps,
+            payload: None,
+            bytes: 0,
+            was_held: false,
+            known_partitions: None,
+            expected_offset: None,
+            reply,
+            redirect: None,
+        }
     }
 }
 

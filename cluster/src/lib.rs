@@ -32,6 +32,9 @@ mod share;
 mod standing;
 pub mod stored;
 pub mod subscription;
+mod transactions;
+
+pub use tidegate_storage::Isolation;
 
 pub use admission::{Admission, Permit};
 pub use append::{Acks, AppendReceipt, DuplicateStatus};
@@ -41,16 +44,17 @@ pub use config::{
     PRODUCER_EXPIRATION, RETENTION_CHECK_INTERVAL,
 };
 pub use cursor::{Gap, GapReason, LogPosition, ResumedCursor, TopicCursor};
-pub use error::{CommitError, Error, InvalidCursor, MemberError};
+pub use error::{AbortReason, CommitError, Error, InvalidCursor, MemberError, TransactionError};
 pub use faults::{Availability as PartitionAvailability, FAULTS_SHOWN, Fault, FaultKind, Health};
 pub use gateway::{
-    BoundName, ClusterDescription, ElectionOutcome, EnsureOutcome, FetchRequest, Gateway, GroupLag, GroupMember,
-    GroupOverview, GroupPoll, GroupStart, GroupStats, KeyRouting, MemberPosition, MoveGoal, NewMove, NewRecord,
-    NewToken, NewTopic, NodeDescription, NodeOverview, NodeStanding, OffsetChange, PartialWrite, PartitionDescription,
-    PartitionElection, PartitionLag, PartitionName, PartitionResult, PartitionStats, PendingProduce, Produce,
-    ProduceError, ProduceOptions, ProduceResponse, ProposedMove, QuorumDescription, ReassignmentDescription,
-    RecordError, RecordErrors, RecordField, RecordPlacement, RecordRule, RequestIdentity, ResetTarget, RetryBy,
-    ReusableTicket, TopicChange, TopicDescription, TopicOverview, TopicStats, Usage, Work,
+    BegunTransaction, BoundName, ClusterDescription, CommittedTransaction, ElectionOutcome, EnsureOutcome,
+    FetchRequest, Gateway, GroupLag, GroupMember, GroupOverview, GroupPoll, GroupProgress, GroupStart, GroupStats,
+    KeyRouting, MemberPosition, MoveGoal, NewMove, NewRecord, NewToken, NewTopic, NodeDescription, NodeOverview,
+    NodeStanding, OffsetChange, PartialWrite, PartitionDescription, PartitionElection, PartitionLag, PartitionName,
+    PartitionResult, PartitionStats, PendingProduce, Produce, ProduceError, ProduceOptions, ProduceResponse,
+    ProposedMove, QuorumDescription, ReassignmentDescription, RecordError, RecordErrors, RecordField, RecordPlacement,
+    RecordRule, RequestIdentity, ResetTarget, RetryBy, ReusableTicket, StepError, StepPart, TopicChange,
+    TopicDescription, TopicOverview, TopicStats, TransactionOptions, TransactionStep, Usage, Work,
 };
 pub use groups::{
     CommittedOffset, GroupCursor, GroupDescription, GroupState, GroupSubscription, GroupSummary, MemberDescription,
@@ -70,3 +74,4 @@ pub use subscription::{
 };
 pub use tidegate_storage::FileRange;
 pub use tidegate_types::Assignor;
+pub use transactions::{NamedProducer, TransactionDescription, TransactionPartition, TransactionState};

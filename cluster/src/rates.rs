@@ -47,10 +47,10 @@ pub(crate) struct GroupReading {
 
 impl GroupReading {
     /// Adds a partition in which the group continues at `next`.
-    pub(crate) fn add(&mut self, next: Offset, high_watermark: Offset, unread: u64) {
+    pub(crate) fn add(&mut self, next: Offset, records_end: Offset, unread: u64) {
         self.partitions += 1;
         self.committed += u128::from(next.get());
-        self.latest += u128::from(high_watermark.get());
+        self.latest += u128::from(records_end.get());
         self.lag = self.lag.saturating_add(unread);
     }
 }

@@ -9,6 +9,7 @@ tests:
       - {series: 'tidegate_partitions{job="tidegate",instance="a",state="offline"}', values: "0x60"}
       - {series: 'tidegate_partitions{job="tidegate",instance="a",state="read-only"}', values: "0x60"}
       - {series: 'tidegate_partitions{job="tidegate",instance="a",state="online"}', values: "12x60"}
+      - {series: 'tidegate_transaction_oldest_seconds{job="tidegate",instance="a"}', values: "60x60"}
       - {series: 'tidegate_disk_full{job="tidegate",instance="a"}', values: "0x60"}
       - {series: 'tidegate_disk_free_bytes{job="tidegate",instance="a",directory="/data"}', values: "800x60"}
       - {series: 'tidegate_disk_total_bytes{job="tidegate",instance="a",directory="/data"}', values: "1000x60"}
@@ -57,8 +58,9 @@ tests:
       - {series: 'tidegate_replica_lag_max_seconds{job="tidegate",instance="a"}', values: "5x60"}
       - {series: 'tidegate_node_confirmed{job="tidegate",instance="a"}', values: "0x60"}
       - {series: 'tidegate_replicas_discarded_total{job="tidegate",instance="a"}', values: "0x30 1x30"}
+      - {series: 'tidegate_transaction_oldest_seconds{job="tidegate",instance="a"}', values: "0x50 0+60x10"}
     promql_expr_test:
-      - {expr: 'count(count by (alertname) (ALERTS{alertstate="firing"}))', eval_time: 59m, exp_samples: [{labels: "{}", value: 18}]}
+      - {expr: 'count(count by (alertname) (ALERTS{alertstate="firing"}))', eval_time: 59m, exp_samples: [{labels: "{}", value: 19}]}
     alert_rule_test:
       - alertname: TidegateRequestsFail
         eval_time: 20m

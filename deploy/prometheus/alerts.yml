@@ -155,3 +155,11 @@ groups:
           summary: "{{ $labels.instance }} has found a damaged replica"
           description: "The node copies it anew by itself. Its disk may be failing."
           runbook: docs/guide/alerts.md#tidegatereplicadamaged
+      - alert: TidegateTransactionOpen
+        expr: tidegate_transaction_oldest_seconds > 120
+        for: 1m
+        labels: {severity: ticket}
+        annotations:
+          summary: "A transaction has held up readers on {{ $labels.instance }} for {{ $value | humanizeDuration }}"
+          description: "`tidegate transaction list` shows its caller, and `tidegate transaction abort` ends it."
+          runbook: docs/guide/alerts.md#tidegatetransactionopen

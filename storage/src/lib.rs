@@ -28,6 +28,7 @@
 //! | [`files`] | the names of files; checkpoints and other small files |
 //! | [`kv`] | RocksDB for the Raft log and the metadata |
 //! | [`producer_state`] | recognising repeated requests |
+//! | [`transactions`] | open and aborted transactions; the last stable offset |
 //! | [`io`] | the file system, which tests replace with a faulty one |
 //! | [`error`] | the errors |
 
@@ -45,6 +46,7 @@ pub mod producer_state;
 pub mod reader;
 pub mod segment;
 pub mod store;
+pub mod transactions;
 
 pub use compaction::{
     Compacted, CompactionPolicy, CompactionReport, CompactionResult, CompactionRun, Compactor, DirtyRatio, Removal,
@@ -55,9 +57,10 @@ pub use journal::{Journal, JournalStatus, LogKey};
 pub use log::recovery::RecoveryReport;
 pub use log::{ExpiredSegments, LogConfig, PartitionLog, RemovedSegments, ReplacedSegments, RetentionPolicy};
 pub use producer_state::{DuplicateCheck, IdempotencyConfig, ProducerState};
-pub use reader::{FileRange, Located, LogReader, ReadMode, ReadResult};
+pub use reader::{FileRange, Isolation, Located, LogReader, ReadMode, ReadResult};
 pub use store::disk_pool::{DiskPool, SyncObserver, WriteMode};
 pub use store::{DirectoryIdentity, Store};
+pub use transactions::{AbortedTransaction, OpenTransaction, StableEnds};
 
 // The node's allocator. With the system's, the random histories spend a fifth of their time on allocations.
 #[cfg(test)]

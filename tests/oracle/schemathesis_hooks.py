@@ -35,6 +35,8 @@ def before_call(context, case, kwargs):
     # A write with a timeout of 0 correctly gets 504, but here every 5xx counts as an error.
     if case.query and "timeout_ms" in case.query and str(case.query["timeout_ms"]).isdigit():
         case.query["timeout_ms"] = max(30_000, int(case.query["timeout_ms"]))
+    if isinstance(body, dict) and type(body.get("timeout_ms")) is int and 0 < body["timeout_ms"] < 30_000:
+        case.body = {**body, "timeout_ms": 30_000}
     # schemathesis copies numbers from responses into headers, which must be strings.
     for name, value in list((case.headers or {}).items()):
         if not isinstance(value, (str, bytes)):

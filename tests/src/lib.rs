@@ -9,6 +9,7 @@
 //! | [`process`] | the real binary as a child: start, signal, kill, start again |
 //! | [`nodes`] | a cluster of real processes, and a network between them that can be cut |
 //! | [`disk`] | their disks, which stall and lose power |
+//! | [`clock`] | their wall clocks, which jump |
 //! | [`proxy`] | a bad network in front of a node |
 //! | [`issuer`] | an identity provider that signs any claims, rotates its keys and fails |
 //! | [`later`] | a later release of the server, for clients of today |
@@ -26,6 +27,7 @@
 //! | [`oracle`] | kafka-python and the crate kafka-protocol, which read our files and write files for us |
 
 pub mod campaigns;
+pub mod clock;
 pub mod cluster;
 pub mod disk;
 pub mod flights;

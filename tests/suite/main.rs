@@ -19,3 +19,4 @@ mod security;
 mod tidy;
 mod tls;
 mod topic;
+mod transactions;

@@ -14,7 +14,7 @@ pub enum Operation {
     All,
     /// Fetching from a topic; joining a group and committing its offsets.
     Read,
-    /// Producing to a topic.
+    /// Producing to a topic; running transactions under a name.
     Write,
     /// Creating a topic.
     Create,
@@ -52,6 +52,7 @@ impl Operation {
             ResourceType::Topic => true,
             ResourceType::Group => matches!(self, Self::All | Self::Read | Self::Delete | Self::Describe),
             ResourceType::Cluster => !matches!(self, Self::Read | Self::Write | Self::Create | Self::Delete),
+            ResourceType::TransactionalId => matches!(self, Self::All | Self::Write | Self::Describe),
         }
     }
 }
@@ -66,6 +67,8 @@ pub enum ResourceType {
     Group,
     /// The cluster.
     Cluster,
+    /// The name of a producer of transactions. Cluster version 7 has it.
+    TransactionalId,
 }
 
 impl ResourceType {
@@ -75,6 +78,7 @@ impl ResourceType {
             Self::Topic => "topic",
             Self::Group => "group",
             Self::Cluster => "cluster",
+            Self::TransactionalId => "transactional_id",
         }
     }
 }

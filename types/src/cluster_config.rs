@@ -28,6 +28,7 @@ const SESSION_TIMEOUT: &str = "broker.session.timeout.ms";
 const LEARNER_TIMEOUT: &str = "controller.learner.timeout.ms";
 const REBALANCE_INTERVAL: &str = "leader.imbalance.check.interval.seconds";
 const REPLICA_LAG: &str = "replica.lag.time.max.ms";
+const TRANSACTION_TIMEOUT: &str = "transaction.max.timeout.ms";
 /// The name of the config with the number of voters.
 pub const QUORUM_SIZE: &str = "controller.quorum.size";
 
@@ -47,6 +48,7 @@ const OWN: &[ConfigDefinition] = &[
     topic_config::define(PARTITIONS, ConfigType::Integer { min: 1, max: limits::PARTITIONS_PER_TOPIC_MAX as i64 }, "1", "Number of partitions of a new topic, if the request does not set it."),
     topic_config::define(OFFSETS_RETENTION, from(1), "10080", "Time until a consumer group without members is deleted with its offsets, and until a group loses its offsets in a topic that its members no longer read, in minutes."),
     topic_config::define(REPLICA_LAG, from(100), "10000", "Time after which a follower that has not copied a record leaves the in-sync replicas, in ms."),
+    topic_config::define(TRANSACTION_TIMEOUT, ConfigType::Integer { min: 1, max: 900_000 }, "900000", "Longest timeout that a transaction can ask for, in ms."),
 ];
 
 const fn own(name: &'static str) -> ClusterConfigDefinition {
@@ -91,6 +93,7 @@ pub const DEFINITIONS: &[ClusterConfigDefinition] = &[
     own(PARTITIONS),
     own(OFFSETS_RETENTION),
     own(REPLICA_LAG),
+    own(TRANSACTION_TIMEOUT),
     define("unclean.leader.election.enable", "unclean.leader.election.enable"),
 ];
 
@@ -256,6 +259,18 @@ pub fn offsets_retention(config: Option<&BTreeMap<String, String>>) -> Duration 
     Duration::from_secs(60 * u64::from(minutes.unwrap_or(10_080_u32)))
 }
 
+/// The longest timeout of a transaction.
+pub fn transaction_timeout_max(config: Option<&BTreeMap<String, String>>) -> Duration {
+    let text = accepted(config, TRANSACTION_TIMEOUT);
+    Duration::from_millis(text.parse().unwrap_or_default())
+}
+
+/// The value of a config of the cluster itself; its default if this version does not accept the value.
+fn accepted<'a>(config: Option<&'a BTreeMap<String, String>>, name: &'static str) -> &'a str {
+    let value = config.and_then(|config| config.get(name)).filter(|value| own(name).accepts(value));
+    value.map_or(own(name).default(), String::as_str)
+}
+
 /// The configs of the controller and of replication, with their types.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ControllerConfig {
@@ -276,8 +291,7 @@ pub struct ControllerConfig {
 impl ControllerConfig {
     /// Reads the configs of a cluster. A value that this version does not accept counts as not set.
     pub fn of(config: &BTreeMap<String, String>) -> Self {
-        let text = |name: &'static str| config.get(name).map(String::as_str).filter(|value| own(name).accepts(value));
-        let text = |name: &'static str| text(name).unwrap_or(own(name).default());
+        let text = |name: &'static str| accepted(Some(config), name);
         let number = |name: &'static str| text(name).parse::<u64>().unwrap_or_default();
         let millis = |name: &'static str| Duration::from_millis(number(name));
         Self {
@@ -356,6 +370,7 @@ mod tests {
             ("log.segment.bytes", "1"),
             ("num.partitions", "0"),
             ("offsets.retention.minutes", "0"),
+            ("transaction.max.timeout.ms", "900001"),
             ("log.cleanup.policy", "purge"),
         ] {
             let text = resolve(name, value).unwrap_err().to_string();

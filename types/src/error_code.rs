@@ -185,6 +185,18 @@ error_codes! {
     /// `Producer-Id`, `Producer-Epoch` and `Producer-Seq` apply to one partition, but the path names none.
     ProducerHeadersNeedPartition = "producer-headers-need-partition", "Producer headers need a partition", retryable: false, side_effects: None,
         advice: "Send the records to `/v1/topics/{topic}/partitions/{partition}/records`, or use an `Idempotency-Key`.";
+    /// The caller has no such transaction, or it has ended so long ago that its outcome is forgotten.
+    TransactionNotFound = "transaction-not-found", "No such transaction", retryable: false, side_effects: None,
+        advice: "Use the `transaction_id` of the begin, as the same user. If a commit was sent long ago, look for its records.";
+    /// The transaction is aborted, and no reader gets its records. `reason` says why.
+    TransactionAborted = "transaction-aborted", "Transaction aborted", retryable: false, side_effects: None,
+        advice: "Begin another transaction, and send all steps again.";
+    /// The transaction is committed, so it takes no step and cannot be aborted.
+    TransactionCommitted = "transaction-committed", "Transaction committed", retryable: false, side_effects: None,
+        advice: "Treat its records as written. Begin another transaction for further records.";
+    /// The result depends on another transaction, which is still open. Nothing was changed.
+    TransactionConflict = "transaction-conflict", "Transaction conflict", retryable: true, side_effects: None,
+        advice: "Repeat the request after a short pause. `tidegate transaction list` shows the open transactions.";
     /// The group has no such member: it has left, or it was silent for longer than its session timeout.
     UnknownMember = "unknown-member", "Unknown member", retryable: false, side_effects: None,
         advice: "Join the group again with `PUT`, and continue with the cursor of the answer.";

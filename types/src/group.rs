@@ -131,6 +131,18 @@ group_name!(
     MemberId
 );
 
+group_name!(
+    /// The name of a producer of transactions. Each new holder of the name fences the earlier ones.
+    TransactionalId
+);
+
+impl TransactionalId {
+    /// The partition of `__transaction_state` that has the name, by the same rule as for a group.
+    pub fn partition(&self, partitions: u32) -> u32 {
+        GroupId(Arc::clone(&self.0)).partition(partitions)
+    }
+}
+
 impl GroupId {
     /// The partition of `__consumer_offsets` that has the group, if the topic has `partitions` partitions. As in Kafka:
     /// the absolute value of Java's `String.hashCode`, modulo the number of partitions.

@@ -21,6 +21,7 @@
 //! | [`compression`] | the codecs |
 //! | [`partitioner`] | the partition of a key |
 //! | [`producer_id`] | producer ids, epochs and sequences |
+//! | [`transaction`] | ids and outcomes of transactions |
 //! | [`topic_config`], [`cluster_config`] | configs of topics, and their defaults in the cluster |
 //! | [`amount`] | config values with readable units |
 //! | [`acl`] | operations and the other terms of ACLs |
@@ -49,12 +50,13 @@ pub mod record;
 pub mod suggest;
 pub mod time;
 pub mod topic_config;
+pub mod transaction;
 mod varint;
 
 pub use batch::{BatchBuilder, BatchError, BatchHeader, RecordBatch, SequencedBatch, StoredBatch, StoredBatches};
 pub use compression::Codec;
 pub use error_code::{ErrorCode, SideEffects};
-pub use group::{Assignor, GroupId, MemberId};
+pub use group::{Assignor, GroupId, MemberId, TransactionalId};
 pub use id::{ClusterId, NodeId, PartitionIndex, TopicId, TopicPartition};
 pub use limits::Limits;
 pub use name::TopicName;
@@ -65,3 +67,4 @@ pub use record::{Encoding, Record};
 pub use time::event::{EventTimeError, parse_event_time};
 pub use time::{Clock, Moment, Timestamp};
 pub use topic_config::TopicConfig;
+pub use transaction::{Outcome, ProducerEpoch, TransactionId};

@@ -67,6 +67,8 @@ const API: Label = open("api");
 const TOPIC: Label = open("topic");
 const GROUP: Label = open("group");
 const DIRECTORY: Label = open("directory");
+const OUTCOME: Label =
+    Label { name: "outcome", values: &["committed", "requested", "timeout", "fenced", "step_failed", "administrator"] };
 const LISTENER: Label = Label { name: "listener", values: &["client", "peer"] };
 
 /// A label whose values depend on the node's contents.
@@ -114,6 +116,11 @@ pub const DEFINITIONS: &[MetricDefinition] = &[
     gauge("tidegate_log_end_offset", &[TOPIC, open("partition")], Unit::Count, "The partition's log end offset, which the next record gets."),
     gauge("tidegate_unlisted_topics", &[], Unit::Count, "Topics without their own time series: only the 1,000 oldest topics have them."),
     gauge("tidegate_unlisted_partitions", &[], Unit::Count, "Partitions without their own time series: only 2,000 partitions have them, beginning with those of the oldest topics."),
+    // Transactions.
+    counter("tidegate_transactions_total", &[OUTCOME], Unit::Count, "Transactions that the coordinators of this node have ended: committed, or the reason of the abort."),
+    counter("tidegate_transactions_orphaned_total", &[], Unit::Count, "Abort markers for transactions that their coordinator did not know, as after it has moved."),
+    gauge("tidegate_transactions_open", &[], Unit::Count, "Transactions that are open in the partitions which this node leads."),
+    gauge("tidegate_transaction_oldest_seconds", &[], Unit::Seconds, "How long the oldest of the open transactions has held up readers on this node; 0 without one."),
     // Consumer groups.
     gauge("tidegate_group_lag_records", &[GROUP, TOPIC], Unit::Count, "Records of the topic that the group has not read yet."),
     gauge("tidegate_group_lag_seconds", &[GROUP, TOPIC], Unit::Seconds, "Age of the oldest record of the topic that the group has not read yet, by its timestamp; 0 if the group has read all."),

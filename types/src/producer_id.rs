@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   producer id   below 2^53   assigned: a number from the controller's blocks, and 20 bits of a keyed hash of it
+//!                 2^60 | …     of transactions: 10 bits name the coordinator, and 50 are random
 //!                 2^61 | …     of a producer name that has no assigned id: 61 bits of a keyed hash of the name
 //!                 2^62 | …     of an Idempotency-Key: 62 bits of a keyed hash of the key
 //!                 negative     none
@@ -10,6 +11,8 @@
 
 use serde::{Deserialize, Serialize};
 
+/// The bit of ids that a coordinator of transactions gives out.
+pub const TRANSACTIONAL_IDS: i64 = 1 << 60;
 /// The bit of ids that are derived from producer names.
 pub const NAMED_IDS: i64 = 1 << 61;
 /// The bit of ids that are derived from idempotency keys. Each such id belongs to one request, or to one chunk of a
@@ -41,7 +44,7 @@ pub const fn epoch_in_batch(epoch: i64) -> i16 {
 /// A producer id by its origin. Batches and files hold the number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ProducerId {
-    /// Assigned by the controller; in copied batches by another cluster.
+    /// Assigned by the controller or by a coordinator of transactions; in copied batches by another cluster.
     Assigned(i64),
     /// Derived from a producer's name.
     Named(i64),

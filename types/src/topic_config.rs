@@ -21,6 +21,14 @@ pub enum Durability {
     Replicated,
 }
 
+impl Durability {
+    /// The one of both that promises less.
+    #[must_use]
+    pub fn weaker(self, other: Self) -> Self {
+        if self == Self::Fsync { other } else { self }
+    }
+}
+
 /// The timestamp of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TimestampType {

@@ -70,6 +70,9 @@ function Navigation() {
     <nav>
       <Link to="/topics">{t('Topics')}</Link>
       <Link to="/groups">{t('Groups')}</Link>
+      <Link to="/transactions" className="wide">
+        {t('Transactions')}
+      </Link>
       <Link to="/cluster">
         {t('Cluster')}
         {faults > 0 && <TriangleAlert className="bad" aria-label={t('{n} {n|fault|faults}', { n: faults })} role="img" />}

@@ -22,6 +22,7 @@ import { Shell } from './Shell';
 import { OverviewTab } from './topics/OverviewTab';
 import { TopicPage } from './topics/TopicPage';
 import { TopicsPage } from './topics/TopicsPage';
+import { TransactionsPage } from './transactions/TransactionsPage';
 import { Empty, Failure } from './ui/Failure';
 import { Page } from './ui/Page';
 
@@ -46,6 +47,7 @@ const router = createRouter({
     ]),
     createRoute({ getParentRoute, path: 'groups', component: GroupsPage }),
     createRoute({ getParentRoute, path: 'groups/$group', component: GroupPage }),
+    createRoute({ getParentRoute, path: 'transactions', component: TransactionsPage }),
     createRoute({ getParentRoute, path: 'cluster', component: ClusterPage }),
     createRoute({ getParentRoute, path: 'cluster/configs', component: ClusterConfigs }),
     createRoute({ getParentRoute, path: 'access', component: AccessPage }),

@@ -69,6 +69,10 @@ const RULES: &[(Need, Option<AuditKind>, &str)] = &[
         None,
         "fetchRecords fetchValue fetchBatches fetchPartitions followTopic searchTopic exportCsv exportNdjson",
     ),
+    (topic(Operation::Write), None, "executeTransaction beginTransaction writeTransactionStep"),
+    (Need::Authenticated, None, "commitTransaction getTransaction listTransactions"),
+    (Need::Authenticated, CHANGE, "abortTransaction"),
+    (Need::Right(Operation::Write, ResourceType::TransactionalId), None, "claimTransactionalId"),
     (group(Operation::Describe), None, "getGroup getGroupLag getGroupOffsets getGroupStats"),
     (
         group(Operation::Read),
@@ -185,7 +189,8 @@ impl Rules {
         for Endpoint { method, path: template, operation } in endpoints(document) {
             let id = operation.operation_id.as_deref().unwrap_or_default();
             let (need, audit) = Need::of(id).unwrap_or((Need::Administrator, None));
-            let segment = template.split('/').position(|segment| matches!(segment, "{topic}" | "{group}"));
+            let segment =
+                template.split('/').position(|segment| matches!(segment, "{topic}" | "{group}" | "{transactional_id}"));
             rules.entry(template.to_owned()).or_default().push((method, Rule { need, audit, segment }));
         }
         Self(rules)

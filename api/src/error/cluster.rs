@@ -5,7 +5,7 @@ use axum::http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use serde_json::{Value, json};
 use tidegate_cluster::error::{Difference, RangeReason};
 use tidegate_cluster::security::{AccessError, CredentialFault};
-use tidegate_cluster::{CommitError, MemberError};
+use tidegate_cluster::{CommitError, MemberError, TransactionError};
 use tidegate_types::suggest::nearest;
 use tidegate_types::{BatchError, Offset, cluster_config, topic_config};
 
@@ -55,6 +55,7 @@ impl From<tidegate_cluster::Error> for ApiError {
             | Error::ClusterChangeRefused(_) => problem,
             Error::ReassignmentNotFound | Error::ReassignmentInProgress(_) | Error::PartitionsAdded => problem,
             Error::Quorum(_) | Error::TooManyPartitions { .. } | Error::Cursor(_) => problem,
+            Error::Transaction(error) => transaction_extras(problem, error),
             Error::Commit(error) => commit_extras(problem, &error),
             Error::Member(error) => member_extras(problem, &error),
             Error::IdempotencyKeyReused | Error::UnknownProducerId(_) | Error::NotWritten => problem,
@@ -107,6 +108,19 @@ fn access_extras(problem: ApiError, error: AccessError) -> ApiError {
                 .header(RETRY_AFTER, HeaderValue::from(ms.div_ceil(1_000)))
         }
         AccessError::UserNotFound | AccessError::TokenNotFound => problem,
+    }
+}
+
+fn transaction_extras(problem: ApiError, error: TransactionError) -> ApiError {
+    match error {
+        TransactionError::Aborted(reason) => problem.with("reason", reason.as_str()),
+        TransactionError::OutOfTurn { expected, received } => {
+            problem.with("expected_seq", expected).with_some("received_seq", i32::try_from(received).ok())
+        }
+        TransactionError::ConditionFailed { expected, records_end } => {
+            problem.with("expected_offset", expected.get()).with("records_end", records_end.get())
+        }
+        TransactionError::NotFound | TransactionError::Committed | TransactionError::Conflict => problem,
     }
 }
 

@@ -103,6 +103,23 @@ impl ApiError {
         }
     }
 
+    /// The problem of the value at `parent`, which was read by itself, as a problem of the whole body.
+    #[must_use]
+    pub(crate) fn within(mut self, parent: &str) -> Self {
+        let extend = |pointer: &mut Value| {
+            *pointer = format!("{parent}{}", pointer.as_str().unwrap_or_default()).into();
+        };
+        let extras = &mut self.0.extras;
+        extend(extras.entry("pointer").or_insert(Value::Null));
+
+        let errors = extras.get_mut("errors").and_then(Value::as_array_mut);
+        errors.into_iter().flatten().filter_map(|error| error.get_mut("pointer")).for_each(extend);
+
+        // It counts from the start of the value.
+        extras.remove("column");
+        self
+    }
+
     /// Adds a header to the response.
     #[must_use]
     pub fn header(mut self, name: HeaderName, value: HeaderValue) -> Self {

@@ -1,7 +1,7 @@
 //! The HTTP status of each error code.
 
 use axum::http::StatusCode;
-use tidegate_types::ErrorCode;
+use tidegate_types::{ErrorCode, ErrorCode as E};
 
 /// The HTTP status of an error code.
 ///
@@ -10,70 +10,72 @@ use tidegate_types::ErrorCode;
 /// change.
 pub const fn status_of(code: ErrorCode) -> StatusCode {
     match code {
-        ErrorCode::MalformedBody
-        | ErrorCode::MalformedHeader
-        | ErrorCode::MalformedParameter
-        | ErrorCode::ProducerHeadersNeedPartition
-        | ErrorCode::InvalidCursor
-        | ErrorCode::InvalidFrame
-        | ErrorCode::UnknownField
-        | ErrorCode::UnknownParameter => StatusCode::BAD_REQUEST,
-        ErrorCode::Unauthenticated => StatusCode::UNAUTHORIZED,
-        ErrorCode::Forbidden | ErrorCode::OriginNotAllowed | ErrorCode::HostNotAllowed => StatusCode::FORBIDDEN,
-        ErrorCode::RouteNotFound
-        | ErrorCode::TopicNotFound
-        | ErrorCode::PartitionNotFound
-        | ErrorCode::RecordNotFound
-        | ErrorCode::NodeNotFound
-        | ErrorCode::ReassignmentNotFound
-        | ErrorCode::GroupNotFound
-        | ErrorCode::UserNotFound
-        | ErrorCode::TokenNotFound
-        | ErrorCode::UnknownMember => StatusCode::NOT_FOUND,
-        ErrorCode::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
-        ErrorCode::RequestTimeout => StatusCode::REQUEST_TIMEOUT,
-        ErrorCode::TopicAlreadyExists
-        | ErrorCode::TopicDiffers
-        | ErrorCode::SequenceGap
-        | ErrorCode::ProducerFenced
-        | ErrorCode::OffsetMismatch
-        | ErrorCode::FencedMemberEpoch
-        | ErrorCode::GroupNotEmpty
-        | ErrorCode::ReassignmentInProgress
-        | ErrorCode::ClusterChangeRefused
-        | ErrorCode::OffsetChanged
-        | ErrorCode::InstanceIdInUse
-        | ErrorCode::PartitionNotAssigned
-        | ErrorCode::InconsistentAssignor => StatusCode::CONFLICT,
-        ErrorCode::BodyTooLarge | ErrorCode::RecordTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
-        ErrorCode::UriTooLong => StatusCode::URI_TOO_LONG,
-        ErrorCode::HeadTooLarge => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
-        ErrorCode::UnsupportedMediaType | ErrorCode::UnsupportedContentEncoding => StatusCode::UNSUPPORTED_MEDIA_TYPE,
-        ErrorCode::OffsetOutOfRange => StatusCode::RANGE_NOT_SATISFIABLE,
-        ErrorCode::TooManyInFlight | ErrorCode::QuotaExceeded => StatusCode::TOO_MANY_REQUESTS,
-        ErrorCode::NotLeader => StatusCode::MISDIRECTED_REQUEST,
-        ErrorCode::RecordRejected
-        | ErrorCode::ValidationFailed
-        | ErrorCode::CorruptBatch
-        | ErrorCode::FilterTooExpensive
-        | ErrorCode::UnknownConfig
-        | ErrorCode::UnknownProducerId
-        | ErrorCode::IdempotencyKeyReused => StatusCode::UNPROCESSABLE_ENTITY,
-        ErrorCode::Internal | ErrorCode::CorruptLog => StatusCode::INTERNAL_SERVER_ERROR,
-        ErrorCode::Starting
-        | ErrorCode::Draining
-        | ErrorCode::NodeUnconfirmed
-        | ErrorCode::TopicRestoring
-        | ErrorCode::Overloaded
-        | ErrorCode::IssuerUnavailable
-        | ErrorCode::LeaderUnavailable
-        | ErrorCode::NotEnoughReplicas
-        | ErrorCode::StorageFailed
-        | ErrorCode::StorageFull
-        | ErrorCode::TooManyOpenFiles => StatusCode::SERVICE_UNAVAILABLE,
-        ErrorCode::MetadataUnavailable | ErrorCode::WriteTimeout | ErrorCode::PartialWrite => {
-            StatusCode::GATEWAY_TIMEOUT
-        }
+        E::MalformedBody
+        | E::MalformedHeader
+        | E::MalformedParameter
+        | E::ProducerHeadersNeedPartition
+        | E::InvalidCursor
+        | E::InvalidFrame
+        | E::UnknownField
+        | E::UnknownParameter => StatusCode::BAD_REQUEST,
+        E::Unauthenticated => StatusCode::UNAUTHORIZED,
+        E::Forbidden | E::OriginNotAllowed | E::HostNotAllowed => StatusCode::FORBIDDEN,
+        E::RouteNotFound
+        | E::TopicNotFound
+        | E::PartitionNotFound
+        | E::RecordNotFound
+        | E::NodeNotFound
+        | E::ReassignmentNotFound
+        | E::GroupNotFound
+        | E::UserNotFound
+        | E::TokenNotFound
+        | E::TransactionNotFound
+        | E::UnknownMember => StatusCode::NOT_FOUND,
+        E::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
+        E::RequestTimeout => StatusCode::REQUEST_TIMEOUT,
+        E::TopicAlreadyExists
+        | E::TopicDiffers
+        | E::SequenceGap
+        | E::ProducerFenced
+        | E::OffsetMismatch
+        | E::FencedMemberEpoch
+        | E::GroupNotEmpty
+        | E::ReassignmentInProgress
+        | E::ClusterChangeRefused
+        | E::OffsetChanged
+        | E::TransactionAborted
+        | E::TransactionCommitted
+        | E::TransactionConflict
+        | E::InstanceIdInUse
+        | E::PartitionNotAssigned
+        | E::InconsistentAssignor => StatusCode::CONFLICT,
+        E::BodyTooLarge | E::RecordTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+        E::UriTooLong => StatusCode::URI_TOO_LONG,
+        E::HeadTooLarge => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
+        E::UnsupportedMediaType | E::UnsupportedContentEncoding => StatusCode::UNSUPPORTED_MEDIA_TYPE,
+        E::OffsetOutOfRange => StatusCode::RANGE_NOT_SATISFIABLE,
+        E::TooManyInFlight | E::QuotaExceeded => StatusCode::TOO_MANY_REQUESTS,
+        E::NotLeader => StatusCode::MISDIRECTED_REQUEST,
+        E::RecordRejected
+        | E::ValidationFailed
+        | E::CorruptBatch
+        | E::FilterTooExpensive
+        | E::UnknownConfig
+        | E::UnknownProducerId
+        | E::IdempotencyKeyReused => StatusCode::UNPROCESSABLE_ENTITY,
+        E::Internal | E::CorruptLog => StatusCode::INTERNAL_SERVER_ERROR,
+        E::Starting
+        | E::Draining
+        | E::NodeUnconfirmed
+        | E::TopicRestoring
+        | E::Overloaded
+        | E::IssuerUnavailable
+        | E::LeaderUnavailable
+        | E::NotEnoughReplicas
+        | E::StorageFailed
+        | E::StorageFull
+        | E::TooManyOpenFiles => StatusCode::SERVICE_UNAVAILABLE,
+        E::MetadataUnavailable | E::WriteTimeout | E::PartialWrite => StatusCode::GATEWAY_TIMEOUT,
     }
 }
 
@@ -85,7 +87,7 @@ mod tests {
     use crate::error::ApiError;
 
     /// 4xx and 503 mean that nothing was changed. 4xx also means that repeating the same request is useless, except for
-    /// 408, 421 and 429.
+    /// 408, 421, 429 and the conflict with an open transaction.
     #[test]
     fn statuses_agree_with_codes() {
         for code in ErrorCode::ALL {
@@ -93,8 +95,9 @@ mod tests {
             assert!(status.is_client_error() || status.is_server_error(), "{code}");
             if status.is_client_error() {
                 assert_eq!(code.side_effects(), SideEffects::None, "{code}");
-                let is_exception = matches!(code, ErrorCode::RequestTimeout | ErrorCode::NotLeader)
-                    || status == StatusCode::TOO_MANY_REQUESTS;
+                let is_exception =
+                    matches!(code, ErrorCode::RequestTimeout | ErrorCode::NotLeader | ErrorCode::TransactionConflict)
+                        || status == StatusCode::TOO_MANY_REQUESTS;
                 assert_eq!(code.is_retryable(), is_exception, "{code}");
             }
             if status == StatusCode::GATEWAY_TIMEOUT {

@@ -110,7 +110,7 @@ impl Source {
         (offset < chunk.next && chunk.made.elapsed() < AGE_MAX).then_some(chunk)
     }
 
-    /// The chunk that begins at `start`, which is below the high watermark; `None` if that offset has been deleted.
+    /// The chunk that begins at `start`, below the last stable offset; `None` if that offset has been deleted.
     pub(super) async fn load(
         self: &Arc<Self>,
         gateway: &Gateway,

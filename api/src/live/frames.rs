@@ -98,7 +98,7 @@ pub(super) fn records(
         out.push(b']');
     }
     number(out, r#","next_offset":"#, delivery.next.get());
-    number(out, r#","high_watermark":"#, delivery.high_watermark.get());
+    number(out, r#","high_watermark":"#, delivery.last_stable.get());
     if let Some(tally) = delivery.tally {
         number(out, r#","scanned_records":"#, tally.scanned);
         number(out, r#","filter_errors":"#, tally.errors);

@@ -9,8 +9,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use tidegate_cluster::{Error, Gateway, GroupCursor, GroupMember, GroupSubscription, LogPosition};
 use tidegate_types::{ErrorCode, Offset, TopicPartition};
 use tokio::time::Instant;
@@ -18,6 +16,7 @@ use tokio::time::Instant;
 use super::job::Job;
 use super::reader::Reader;
 use super::start::LogStart;
+use super::uncommitted::Uncommitted;
 use crate::error::ApiError;
 use crate::request::GroupMemberPath;
 
@@ -38,11 +37,14 @@ struct Acks {
     ids: Vec<u64>,
     cursor: GroupCursor,
     text: String,
+    /// Whether only a transaction has asked for the call. It has its own answer.
+    is_silent: bool,
 }
 
 pub(crate) struct Member {
     gateway: Gateway,
-    path: Arc<GroupMemberPath>,
+    pub(crate) path: Arc<GroupMemberPath>,
+    pub(crate) uncommitted: Uncommitted,
     subscription: GroupSubscription,
     /// The cursor of the coordinator's last answer; only its epoch and revocation are used. `None` before the first
     /// `assign`.
@@ -68,6 +70,7 @@ impl Member {
         Self {
             gateway: gateway.clone(),
             path: Arc::new(path),
+            uncommitted: Uncommitted::default(),
             subscription: joined.subscription.clone(),
             presented: None,
             revoked: Vec::new(),
@@ -102,9 +105,7 @@ impl Member {
             .presented
             .as_ref()
             .map(|presented| presented.at(reader.positions().chain(self.revoked.iter().copied())));
-        let text = cursor
-            .map(|cursor| URL_SAFE_NO_PAD.encode(cursor.encode(&self.path.group, &self.path.member)))
-            .unwrap_or_default();
+        let text = cursor.map(|cursor| self.path.write_cursor(&cursor)).unwrap_or_default();
         if needs_ack {
             self.busy_since.get_or_insert_with(Instant::now);
             self.last_sent.clone_from(&text);
@@ -115,15 +116,38 @@ impl Member {
     /// Commits the positions of a cursor.
     ///
     /// # Errors
-    /// 400 `invalid-cursor`.
+    /// 400 `invalid-cursor`, 409 `transaction-conflict`.
     pub(crate) fn ack(&mut self, id: Option<u64>, text: String) -> Result<(), ApiError> {
         let cursor = self.path.read_cursor(&text)?;
-        let is_all = self.path.read_cursor(&self.last_sent).is_ok_and(|sent| cursor.covers(&sent));
-        self.busy_since = self.busy_since.filter(|_| !is_all).map(|_| Instant::now());
+        if self.uncommitted.is_passed(&cursor) {
+            let detail = "a transaction of earlier records is not committed: repeat it, or ack its cursor";
+            return Err(ApiError::new(ErrorCode::TransactionConflict, detail));
+        }
+
+        self.note_processed(&cursor);
         let mut ids = self.waiting.take().map(|acks| acks.ids).unwrap_or_default();
         ids.extend(id);
-        self.waiting = Some(Acks { ids, cursor, text });
+        self.waiting = Some(Acks { ids, cursor, text, is_silent: false });
         Ok(())
+    }
+
+    /// Takes a cursor that a transaction has committed as an `ack`. Only a revocation still needs the coordinator.
+    pub(crate) fn ack_committed(&mut self, cursor: GroupCursor) {
+        self.note_processed(&cursor);
+        let is_waiting = self.waiting.as_ref().is_some_and(|acks| acks.cursor.covers(&cursor));
+        if cursor.revocation().is_some() && !is_waiting {
+            let earlier = self.waiting.take();
+            let is_silent = earlier.as_ref().is_none_or(|acks| acks.is_silent);
+            let ids = earlier.map(|acks| acks.ids).unwrap_or_default();
+            self.waiting = Some(Acks { ids, text: self.path.write_cursor(&cursor), cursor, is_silent });
+        }
+    }
+
+    /// Notes that the records before `cursor` are done.
+    pub(crate) fn note_processed(&mut self, cursor: &GroupCursor) {
+        let is_all = self.path.read_cursor(&self.last_sent).is_ok_and(|sent| cursor.covers(&sent));
+        self.busy_since = self.busy_since.filter(|_| !is_all).map(|_| Instant::now());
+        self.uncommitted.advance(cursor);
     }
 
     /// The ids of the acknowledgements that have no answer yet.
@@ -221,7 +245,7 @@ impl Member {
         CoordinatorReply { member, mut logs }: CoordinatorReply,
         reader: &mut Reader,
     ) -> Result<(), ApiError> {
-        if let Some(Acks { ids, text, .. }) = self.committing.take() {
+        if let Some(Acks { ids, text, is_silent: false, .. }) = self.committing.take() {
             let ids = ids.iter().copied().map(Some).chain(ids.is_empty().then_some(None));
             self.events.extend(ids.map(|id| MemberEvent::Acked { id, cursor: text.clone() }));
         }

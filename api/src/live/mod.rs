@@ -12,7 +12,7 @@
 //! | [`start`] | where a subscription begins |
 //! | [`reader`], [`snapshot`] | reading partitions in turn; the latest record of each key |
 //! | [`part`] | the position in one partition |
-//! | [`member`] | the membership of a socket in a group |
+//! | [`member`], [`uncommitted`] | the membership of a socket in a group; what its transactions have left |
 //! | [`feed`] | one subscription |
 //! | [`frames`], [`schemas`] | what the node sends |
 //! | [`job`] | work that does not depend on a client's pace |
@@ -28,3 +28,4 @@ pub(crate) mod reader;
 pub(crate) mod schemas;
 mod snapshot;
 pub(crate) mod start;
+pub(crate) mod uncommitted;

@@ -13,7 +13,7 @@ pub(super) struct PartitionReader {
     pub(super) next: Offset,
     /// As [`LogPosition::tombstone_floor`].
     pub(super) tombstone_floor: Offset,
-    /// The high watermark at the reader's start.
+    /// The last stable offset at the reader's start.
     pub(super) target: Offset,
     /// Whether the leader knew the end of its log when the target was set.
     is_target_final: bool,

@@ -54,7 +54,7 @@ pub(super) struct Delivery {
     pub(super) omitted: Option<Omitted>,
     pub(super) cost: Credit,
     pub(super) next: Offset,
-    pub(super) high_watermark: Offset,
+    pub(super) last_stable: Offset,
     /// What a filter has seen since the last frame.
     pub(super) tally: Option<Tally>,
 }
@@ -318,13 +318,13 @@ impl Reader {
             .map_or(&self.parts[part].source, |window| &window.source)
     }
 
-    /// Moves the first partition to the end of the queue, or out of it if it has reached `high_watermark`.
-    fn end_turn(&mut self, high_watermark: Offset) {
+    /// Moves the first partition to the end of the queue, or out of it if it has reached `last_stable`.
+    fn end_turn(&mut self, last_stable: Offset) {
         if self.snapshot.is_none()
             && let Some(index) = self.queue.pop_front()
         {
             let part = &mut self.parts[index];
-            part.is_queued = part.next < high_watermark;
+            part.is_queued = part.next < last_stable;
             self.queue.extend(part.is_queued.then_some(index));
         }
     }
@@ -337,7 +337,7 @@ impl Reader {
         first: Arc<Chunk>,
         credit: Credit,
         room: u64,
-        high_watermark: Offset,
+        last_stable: Offset,
     ) -> Option<Event> {
         let mut runs = Vec::new();
         let mut omitted = None;
@@ -369,7 +369,7 @@ impl Reader {
             }
             chunk.advance(run.entries.clone(), next, &mut self.tally);
             cost = Credit { records: cost.records + run.cost.records, bytes: cost.bytes + run.cost.bytes };
-            if *next < high_watermark && cost.records < credit.records {
+            if *next < last_stable && cost.records < credit.records {
                 following = self.source_of(index).cached(self.parts[index].next);
             }
             runs.extend((run.cost.records > 0).then_some(ChunkRun { chunk, run }));
@@ -381,7 +381,7 @@ impl Reader {
             // The partition keeps its turn. Otherwise small records of other partitions could take all credit for ever.
             return starved;
         }
-        self.end_turn(high_watermark);
+        self.end_turn(last_stable);
         if cost.records == 0 && (self.tally.scanned == 0 || self.reported_at.elapsed() < PROGRESS_INTERVAL) {
             if self.tally.scanned > 0 && self.unreported.is_none() {
                 let timer = Box::pin(sleep_until((self.reported_at + PROGRESS_INTERVAL).into()));
@@ -390,11 +390,11 @@ impl Reader {
             return None;
         }
         self.log(index).count_read(cost.records, cost.bytes);
-        Some(Event::Records(Delivery { runs, omitted, cost, ..self.delivery(index, high_watermark) }))
+        Some(Event::Records(Delivery { runs, omitted, cost, ..self.delivery(index, last_stable) }))
     }
 
     /// A frame without records.
-    fn delivery(&mut self, part: usize, high_watermark: Offset) -> Delivery {
+    fn delivery(&mut self, part: usize, last_stable: Offset) -> Delivery {
         let tally = Some(std::mem::take(&mut self.tally)).filter(|_| self.options.filter.is_some());
         let next = self.parts[part].next;
         if tally.is_some() {
@@ -407,7 +407,7 @@ impl Reader {
             omitted: None,
             cost: Credit::default(),
             next,
-            high_watermark: high_watermark.max(next),
+            last_stable: last_stable.max(next),
             tally,
         }
     }

@@ -4,9 +4,9 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use crate::produce::response::ProduceResult;
 use crate::records::schemas::FetchedRecord;
 use crate::schemas::groups::{PartitionName, PartitionPosition};
+use crate::schemas::offsets::ProduceResult;
 use crate::schemas::problem::Problem;
 
 /// The answer to `hello`.
@@ -76,7 +76,7 @@ pub(crate) struct RecordsFrame {
     /// The offset after the records.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     next_offset: u64,
-    /// The end of the partition.
+    /// The end of the partition. While a transaction is open, this is its first offset.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     high_watermark: u64,
     /// The position after this frame.

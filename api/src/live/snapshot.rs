@@ -47,7 +47,7 @@ impl Snapshot {
         self.window.is_some() || self.is_resumed && next > Offset::ZERO
     }
 
-    /// Moves `next` to the next record to send. `target` is the high watermark at the beginning of the subscription.
+    /// Moves `next` to the next record to send. `target` is the last stable offset at the start of the subscription.
     pub(super) fn step(&mut self, next: &mut Offset, target: Offset) -> SnapshotStep {
         let mut is_incomplete = false;
         if let Some(Window { latest, found, .. }) = &self.window {

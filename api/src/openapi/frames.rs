@@ -9,7 +9,7 @@ use utoipa::openapi::{Components, ObjectBuilder, OpenApi, RefOr, Schema};
 
 use super::common::{STREAM, collect};
 use crate::live::schemas;
-use crate::socket::requests;
+use crate::socket::{requests, transaction_frames};
 
 const SOCKET: &str = "/v1/ws";
 const EVENTS: &str = "/v1/topics/{topic}/stream";
@@ -52,6 +52,10 @@ pub(super) fn add_to(document: &mut OpenApi) {
         frame::<schemas::AssignFrame>(all, &["assign"]),
         frame::<schemas::AckedFrame>(all, &["acked"]),
         frame::<schemas::ProducedFrame>(all, &["produced"]),
+        frame::<transaction_frames::BegunFrame>(all, &["begun"]),
+        frame::<transaction_frames::SteppedFrame>(all, &["stepped"]),
+        frame::<transaction_frames::CommittedFrame>(all, &["committed"]),
+        frame::<transaction_frames::AbortedFrame>(all, &["aborted"]),
         frame::<schemas::TokenExpiringFrame>(all, &["token_expiring"]),
         frame::<schemas::PongFrame>(all, &["pong"]),
     ];
@@ -64,6 +68,11 @@ pub(super) fn add_to(document: &mut OpenApi) {
         frame::<requests::AckFrame>(all, &["ack"]),
         frame::<requests::SeekFrame>(all, &["seek"]),
         frame::<requests::ProduceFrame>(all, &["produce"]),
+        frame::<transaction_frames::ExecuteFrame>(all, &["execute"]),
+        frame::<transaction_frames::BeginFrame>(all, &["begin"]),
+        frame::<transaction_frames::StepFrame>(all, &["step"]),
+        frame::<transaction_frames::CommitFrame>(all, &["commit"]),
+        frame::<transaction_frames::AbortFrame>(all, &["abort"]),
         frame::<requests::ControlFrame>(all, &["pause", "resume", "unsubscribe"]),
         frame::<requests::ClientPingFrame>(all, &["ping", "pong"]),
     ];

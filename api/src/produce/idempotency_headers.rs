@@ -2,7 +2,7 @@
 //!
 //! | request | on | response |
 //! |---|---|---|
-//! | `Idempotency-Key` | every produce | `Idempotency-Window`, `Idempotency-Replayed` |
+//! | `Idempotency-Key` | every produce, and `execute` | `Idempotency-Window`, `Idempotency-Replayed` |
 //! | `Producer-Id`, `Producer-Epoch`, `Producer-Seq` | one partition | `Producer-Next-Seq`, `Producer-Duplicate` |
 //! | the same three values in a stored batch | batches of one partition | the same |
 
@@ -26,7 +26,7 @@ pub(crate) const PRODUCER_ID: HeaderName = HeaderName::from_static("producer-id"
 pub(crate) const PRODUCER_SEQ: HeaderName = HeaderName::from_static("producer-seq");
 const PRODUCER_NEXT_SEQ: HeaderName = HeaderName::from_static("producer-next-seq");
 const PRODUCER_DUPLICATE: HeaderName = HeaderName::from_static("producer-duplicate");
-/// Transactions do not exist yet. If this header were ignored, a client would believe in one.
+/// A transaction writes only by its steps. If this header were ignored, a client would believe in one.
 const TRANSACTION_ID: HeaderName = HeaderName::from_static("transaction-id");
 /// All headers that [`read_identity`] reads.
 static IDENTITY_HEADERS: [HeaderName; 5] = [IDEMPOTENCY_KEY, PRODUCER_ID, PRODUCER_EPOCH, PRODUCER_SEQ, TRANSACTION_ID];
@@ -107,7 +107,10 @@ pub(crate) fn read_identity(
         return Ok(RequestIdentity::None);
     }
     if headers.contains_key(TRANSACTION_ID) {
-        return Err(ApiError::malformed_header(TRANSACTION_ID.as_str(), "this version does not keep what it asks for"));
+        return Err(ApiError::malformed_header(
+            TRANSACTION_ID.as_str(),
+            "a transaction writes with PUT /v1/transactions/{id}/steps/{step}",
+        ));
     }
     let key = only(headers, &IDEMPOTENCY_KEY)?;
     let numbered = [PRODUCER_ID, PRODUCER_EPOCH, PRODUCER_SEQ].into_iter().find(|name| headers.contains_key(name));
@@ -126,6 +129,17 @@ pub(crate) fn read_identity(
         ));
     }
     Ok(identity)
+}
+
+/// Reads the key of a transaction.
+///
+/// # Errors
+/// 400 `malformed-header`, also for the other headers of an identity.
+pub(crate) fn read_key(headers: &HeaderMap) -> Result<Option<String>, ApiError> {
+    if let Some(name) = headers.keys().find(|name| **name != IDEMPOTENCY_KEY && IDENTITY_HEADERS.contains(name)) {
+        return Err(ApiError::malformed_header(name.as_str(), "a transaction is repeated with an idempotency-key"));
+    }
+    only(headers, &IDEMPOTENCY_KEY)?.map(|key| visible(&IDEMPOTENCY_KEY, key)).transpose()
 }
 
 /// The producer that a frame names. Nothing is checked yet.
@@ -221,6 +235,11 @@ pub(crate) struct IdempotencyHeaders {
 }
 
 impl IdempotencyHeaders {
+    /// The headers of a transaction. It is replayed as a whole, like one partition.
+    pub(crate) fn of_transaction(key_window_ms: Option<i64>, is_replay: bool) -> Self {
+        Self { key_window_ms, partitions: 1, duplicates: is_replay.into(), next_sequence: None }
+    }
+
     /// Counts the response to a request, or to one piece of it.
     pub(crate) fn add(&mut self, response: &ProduceResponse) {
         self.next_sequence = response.next_sequence;

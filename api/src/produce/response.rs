@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 
 use super::idempotency_headers::IdempotencyHeaders;
 use crate::records::json_text::{put_integer, put_string};
-use crate::schemas::offsets::LastOffset;
+use crate::schemas::offsets::{LastOffset, ProduceResult};
 
 /// The result of a produce.
 #[derive(Debug, ToSchema)]
@@ -22,23 +22,6 @@ pub(crate) struct ProduceResponse {
     results: Vec<ProduceResult>,
     /// The durability that the request waited for: `none`, `leader`, `replicated` or `fsync`.
     durability: String,
-}
-
-/// The position of a written record.
-#[derive(Debug, serde::Serialize, ToSchema)]
-#[schema(example = json!({"partition": 1, "offset": 1042, "timestamp": 1_763_709_600_000_i64}))]
-pub(crate) struct ProduceResult {
-    /// The record's partition.
-    pub(crate) partition: u32,
-    /// The record's offset. Absent for a duplicate whose offsets the partition no longer stores.
-    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) offset: Option<u64>,
-    /// The record's timestamp, in ms since 1970-01-01 UTC. Absent without `offset`, and for a duplicate whose record
-    /// was deleted.
-    #[schema(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) timestamp: Option<i64>,
 }
 
 /// The position of written batches.

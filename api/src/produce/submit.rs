@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::Deserialize;
-use tidegate_cluster::{Acks, Gateway, PendingProduce, ProduceOptions, Topic};
+use tidegate_cluster::{Acks, Gateway, PendingProduce, Produce, ProduceOptions, Topic};
 use tidegate_types::{ErrorCode, Limits, Offset, Record};
 use utoipa::ToSchema;
 
@@ -12,7 +12,7 @@ use super::hints;
 use super::problem::{Form, InputError, produce_problem, read_problem};
 use crate::error::ApiError;
 use crate::records::read_error::UnknownFields;
-use crate::records::read_json::read_records;
+use crate::records::read_json::{JsonRecord, read_records};
 use crate::records::read_raw::check_stored_value;
 use crate::request::{Handling, IgnoredFields, is_utf16, require_range, without_bom};
 
@@ -61,6 +61,19 @@ impl AckOptions {
     }
 }
 
+/// Reads the `expected_offset` of a produce. `place` is `?` for a query, and `/` for a frame.
+///
+/// # Errors
+/// 422 `validation-failed` if it is no offset, or if the client waits for no answer.
+pub(crate) fn read_condition(expected: Option<u64>, acks: Acks, place: char) -> Result<Option<Offset>, ApiError> {
+    let Some(expected) = expected else { return Ok(None) };
+    let invalid = |code, detail: &str| ApiError::invalid(format!("{place}expected_offset"), code, detail);
+    if acks == Acks::None {
+        return Err(invalid("needs-acks", "with acks=none nobody learns whether the condition holds"));
+    }
+    Offset::new(expected).map(Some).ok_or_else(|| invalid("out-of-range", "offsets lie below 2^53"))
+}
+
 /// Reads `{"records":[…]}` and submits its records.
 pub(crate) fn submit_json(
     gateway: &Gateway,
@@ -79,13 +92,7 @@ pub(crate) fn submit_json(
         produce.add_content(&partition.get().to_be_bytes());
     }
     let mut unknown = UnknownFields::new(handling);
-    let read = read_records(text, json_depth, &mut unknown, |record| match record.as_new(&record.headers()) {
-        Ok(record) => produce.push(&record).map_err(InputError::from),
-        Err(error) => {
-            produce.reject(error);
-            Ok(())
-        }
-    });
+    let read = read_records(text, json_depth, &mut unknown, |record| push_record(&mut produce, record));
     read.map_err(|error| match error {
         InputError::Read(error) => {
             hints::on_body(read_problem(error, text, Form::Envelope, json_depth), text, topic.name.as_str())
@@ -94,6 +101,16 @@ pub(crate) fn submit_json(
     })?;
     let pending = produce.submit().map_err(|error| produce_problem(error, Form::Envelope))?;
     Ok((pending, unknown.into_ignored()))
+}
+
+/// Adds a record to a produce, or the rule that its fields break.
+#[inline]
+pub(super) fn push_record(produce: &mut Produce<'_>, record: &JsonRecord<'_>) -> Result<(), InputError> {
+    match record.as_new(&record.headers()) {
+        Ok(record) => produce.push(&record)?,
+        Err(error) => produce.reject(error),
+    }
+    Ok(())
 }
 
 /// JSON is UTF-8. A byte order mark before it is skipped.

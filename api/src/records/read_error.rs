@@ -80,12 +80,12 @@ impl UnknownFields {
         IgnoredFields(self.skipped.unwrap_or_default())
     }
 
-    pub(super) fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.skipped.as_ref().map_or(0, Vec::len)
     }
 
     /// Extends the pointers of all skipped fields after the first `from`, as [`ReadError::within`] does.
-    pub(super) fn within(&mut self, from: usize, parent: std::fmt::Arguments<'_>) {
+    pub(crate) fn within(&mut self, from: usize, parent: std::fmt::Arguments<'_>) {
         for pointer in self.skipped.iter_mut().flatten().skip(from) {
             *pointer = format!("{parent}{pointer}");
         }

@@ -216,6 +216,19 @@ pub(crate) fn read_records<'a, E: From<ReadError>>(
     read_envelope(text, depth_max, ENVELOPE_FIELDS, unknown, JsonRecord::read, push)
 }
 
+/// Reads the value of a field `records`, which is known to be one JSON value.
+///
+/// # Errors
+/// As [`read_records`].
+pub(crate) fn read_record_list<'a, E: From<ReadError>>(
+    text: &'a str,
+    depth_max: usize,
+    unknown: &mut UnknownFields,
+    mut push: impl FnMut(&JsonRecord<'a>) -> Result<(), E>,
+) -> Result<(), E> {
+    read_list(&mut Scanner::new(text, depth_max), unknown, &JsonRecord::read, &mut push)
+}
+
 /// Reads an object with the list `records` to its end. `read` reads a record, which is then passed to `push`. The
 /// values of the other fields in `known` are skipped.
 ///

@@ -75,7 +75,8 @@ pub(crate) struct ProduceRecord {
 #[derive(Debug, ToSchema)]
 #[schema(example = json!({
     "records": [{"partition": 3, "offset": 1042, "timestamp": 1_763_709_600_000_i64, "key": "u1", "value": {"total": 10}}],
-    "next_offset": 1043, "high_watermark": 1060, "log_start_offset": 12, "caught_up": false, "poll_after_ms": 0
+    "next_offset": 1043, "high_watermark": 1060, "last_stable_offset": 1060, "log_start_offset": 12,
+    "caught_up": false, "poll_after_ms": 0
 }))]
 #[expect(dead_code, reason = "written by hand; the struct is its schema")]
 pub(crate) struct FetchResponse {
@@ -84,13 +85,16 @@ pub(crate) struct FetchResponse {
     /// The offset for the next request.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     next_offset: u64,
-    /// The high watermark: records below it can be read.
+    /// The high watermark: records below it are acknowledged.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     high_watermark: u64,
+    /// The last stable offset: no transaction is open below it. A read of committed records ends there.
+    #[schema(maximum = 9_007_199_254_740_991_i64)]
+    last_stable_offset: u64,
     /// The partition's earliest offset.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     log_start_offset: u64,
-    /// Whether all acknowledged records are below `next_offset`. It stays false while the leader does not know the end
+    /// Whether all readable records are below `next_offset`. It stays false while the leader does not know the end
     /// of the partition.
     caught_up: bool,
     /// Time to wait before the next request, in ms. It is 0 unless the node is stopping.

@@ -42,7 +42,7 @@ impl PageLimits {
 }
 
 /// The fields around the records take less than this, in bytes.
-const ENVELOPE_BYTES: usize = 256;
+const ENVELOPE_BYTES: usize = 320;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PageSpace {

@@ -12,6 +12,7 @@ mod decode;
 mod json;
 mod lines;
 mod negotiation;
+pub(crate) mod paging;
 mod path;
 mod query;
 mod strict;
@@ -29,6 +30,7 @@ pub use path::{
     GroupMemberPath, GroupPath, NodePath, PartitionPath, ProducerPath, ReassignmentPath, RecordPath, TokenPath,
     TopicPath, UserPath,
 };
+pub(crate) use path::{StepPath, TransactionPath, TransactionalIdPath, read_transaction_id, read_transactional_id};
 pub(crate) use path::{is_producer_name, number as path_number, partition_of, require_partition};
 pub use query::Query;
 pub(crate) use query::{NoParameters, parse as parse_query, require_range};

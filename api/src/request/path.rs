@@ -10,7 +10,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use tidegate_cluster::security::TokenId;
 use tidegate_cluster::{Error, Gateway, GroupCursor, InvalidCursor, Topic};
 use tidegate_types::limits::PRODUCER_NAME_BYTES_MAX;
-use tidegate_types::{ErrorCode, GroupId, MemberId, NodeId, PartitionIndex, TopicName};
+use tidegate_types::{ErrorCode, GroupId, MemberId, NodeId, PartitionIndex, TopicName, TransactionId, TransactionalId};
 use utoipa::IntoParams;
 
 use crate::error::ApiError;
@@ -154,6 +154,72 @@ impl<S: Send + Sync> FromRequestParts<S> for TokenPath {
     }
 }
 
+/// `{transaction_id}` of the path.
+#[derive(Debug, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub(crate) struct TransactionPath {
+    /// The transaction's id.
+    #[param(value_type = String, example = "10c7f3a95e21b04d0007019aa4f05c3a")]
+    pub(crate) transaction_id: TransactionId,
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for TransactionPath {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
+        Ok(Self { transaction_id: read_transaction_id(param(&path_params(parts, state).await?, "transaction_id"))? })
+    }
+}
+
+/// # Errors
+/// 404 `transaction-not-found`.
+pub(crate) fn read_transaction_id(text: &str) -> Result<TransactionId, ApiError> {
+    TransactionId::from_str(text).map_err(|error| ApiError::new(ErrorCode::TransactionNotFound, error.to_string()))
+}
+
+/// `{step}` of the path.
+#[derive(Debug, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub(crate) struct StepPath {
+    /// The step's number, counted from 0.
+    #[param(example = 0)]
+    pub(crate) step: u32,
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for StepPath {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
+        let step = number(param(&path_params(parts, state).await?, "step"));
+        Ok(Self { step: step.ok_or_else(|| ApiError::new(ErrorCode::RouteNotFound, "a step is a number from 0"))? })
+    }
+}
+
+/// `{transactional_id}` of the path.
+#[derive(Debug, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub(crate) struct TransactionalIdPath {
+    /// The name, which the client chooses.
+    #[param(value_type = String, min_length = 1, max_length = 255, example = "billing-1")]
+    pub(crate) transactional_id: TransactionalId,
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for TransactionalIdPath {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
+        let params = path_params(parts, state).await?;
+        Ok(Self { transactional_id: read_transactional_id(param(&params, "transactional_id"))? })
+    }
+}
+
+/// # Errors
+/// 422 `validation-failed`.
+pub(crate) fn read_transactional_id(text: &str) -> Result<TransactionalId, ApiError> {
+    TransactionalId::new(text)
+        .map_err(|error| ApiError::invalid("/transactional_id", "invalid-name", error.to_string()))
+}
+
 fn group(params: &RawPathParams) -> Result<GroupId, ApiError> {
     GroupId::new(param(params, "group")).map_err(|error| ApiError::invalid("/group", "group-name", error.to_string()))
 }
@@ -167,6 +233,11 @@ impl<S: Send + Sync> FromRequestParts<S> for GroupPath {
 }
 
 impl GroupMemberPath {
+    /// The text of a cursor of this member.
+    pub(crate) fn write_cursor(&self, cursor: &GroupCursor) -> String {
+        URL_SAFE_NO_PAD.encode(cursor.encode(&self.group, &self.member))
+    }
+
     /// Reads a cursor of this member.
     ///
     /// # Errors

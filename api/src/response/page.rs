@@ -35,7 +35,10 @@ pub(crate) async fn respond<E: Serialize>(
         let mut failure = None;
         for fetched in fetched {
             let mut next_offset = fetched.start;
-            if space == PageSpace::Left && !fetched.batches.is_empty() {
+            if fetched.batches.is_empty() {
+                // The read may have passed markers and aborted records.
+                next_offset = fetched.next_offset;
+            } else if space == PageSpace::Left {
                 let before = writer.records();
                 match writer.write_partition(Some(&fetched.partition.topic), &fetched, own.in_flight()) {
                     Ok(written) => (next_offset, space) = written,
@@ -54,7 +57,7 @@ pub(crate) async fn respond<E: Serialize>(
         if let Some(failure) = failure.filter(|_| !writer.has_progress()) {
             return Err(failure);
         }
-        let (mut out, permit) = writer.finish(read.iter().all(|(fetched, next)| *next >= fetched.high_watermark));
+        let (mut out, permit) = writer.finish(read.iter().all(|(fetched, next)| *next >= fetched.end()));
         let end = serde_json::to_vec(&end(&read))
             .map_err(|error| Error::Internal(format!("an answer could not be written: {error}")))?;
         out.push(b',');

@@ -7,6 +7,7 @@
 //! | [`read`] | fetching, following, searching and exporting records; the handshake of the WebSocket |
 //! | [`topics`] | topics, trimming, restores |
 //! | [`groups`] | consumer groups: members, offsets, administration |
+//! | [`transactions`] | writing, ending and listing transactions |
 //! | [`cluster`] | nodes, configs, the quorum, elections, reassignments |
 //! | [`security`] | users, tokens, ACLs, quotas |
 //! | [`node`] | health, limits, rates, documentation, the console |
@@ -20,6 +21,7 @@ mod read;
 mod security;
 pub(crate) mod shortcut;
 mod topics;
+mod transactions;
 
 use utoipa_axum::router::OpenApiRouter;
 
@@ -32,6 +34,7 @@ pub(crate) fn router(render_document: fn() -> String) -> OpenApiRouter<ApiState>
         .merge(produce::router())
         .merge(read::router())
         .merge(groups::router())
+        .merge(transactions::router())
         .merge(topics::router())
         .merge(cluster::router())
         .merge(security::router())

@@ -16,7 +16,7 @@ use futures_util::future::BoxFuture;
 use tidegate_types::{PartitionIndex, TopicName};
 
 use super::produce::raw::{ProduceRawQuery, produce_raw};
-use super::produce::records::{ProduceQuery, produce_records, produce_to_partition};
+use super::produce::records::{ProduceQuery, ProduceToPartitionQuery, produce_records, produce_to_partition};
 use crate::connection::Shortcut;
 use crate::error::ApiError;
 use crate::middleware::MiddlewareLayer;
@@ -44,7 +44,7 @@ fn respond(result: Result<Response, ApiError>) -> Result<Response, Infallible> {
 enum Produce {
     Raw(TopicPath, ProduceRawQuery),
     Records(TopicPath, ProduceQuery),
-    ToPartition(PartitionPath, ProduceQuery),
+    ToPartition(PartitionPath, ProduceToPartitionQuery),
 }
 
 impl Produce {

@@ -1,6 +1,8 @@
 //! The JSON types that several routes, or routes and frames, share.
 
+pub(crate) mod commits;
 pub(crate) mod groups;
 pub(crate) mod health;
 pub(crate) mod offsets;
 pub(crate) mod problem;
+pub(crate) mod transactions;

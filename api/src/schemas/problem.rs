@@ -60,7 +60,7 @@ pub(crate) struct Problem {
     /// The partition's earliest offset (`offset-out-of-range`).
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     earliest_offset: Option<u64>,
-    /// The partition's high watermark: records below it can be read (`offset-out-of-range`).
+    /// The end of the partition: records below it can be read (`offset-out-of-range`).
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     latest_offset: Option<u64>,
     /// The assignor of the group (`inconsistent-assignor`).
@@ -76,21 +76,27 @@ pub(crate) struct Problem {
     /// (`offset-out-of-range`).
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     next_offset: Option<u64>,
+    /// The cursor with which a member goes on after its transaction was refused (`offset-changed`).
+    #[schema(nullable = false)]
+    cursor: Option<String>,
     /// The `expected_offset` of the request (`offset-mismatch`).
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     expected_offset: Option<u64>,
     /// The partition's log end offset, which the next record gets (`offset-mismatch`).
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     log_end_offset: Option<u64>,
+    /// The offset after the partition's last record, without markers and aborted records (`offset-mismatch`).
+    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    records_end: Option<u64>,
     /// Why the offset has no records: `trimmed` or `future`, and for a cursor also `truncated`, `compacted` or
     /// `missing` (`offset-out-of-range`). What is wrong with the credential: `missing`, `invalid`, `expired` or
-    /// `revoked` (`unauthenticated`).
+    /// `revoked` (`unauthenticated`). Why a transaction is aborted, as in `getTransaction` (`transaction-aborted`).
     #[schema(nullable = false)]
     reason: Option<String>,
     /// The operation for which the caller lacks the right.
     #[schema(nullable = false)]
     operation: Option<String>,
-    /// The type of that operation's resource: `topic`, `group` or `cluster`.
+    /// The type of that operation's resource: `topic`, `group`, `transactional_id` or `cluster`.
     #[schema(nullable = false)]
     resource_type: Option<String>,
     /// The name of that resource, which need not exist.
@@ -109,7 +115,7 @@ pub(crate) struct Problem {
     #[schema(nullable = false)]
     leader: Option<u32>,
 
-    /// JSON pointer to the field in the request.
+    /// JSON pointer to the field in the request, or to the part of a transaction.
     #[schema(nullable = false)]
     pointer: Option<String>,
     /// The unknown field of the request.
@@ -168,7 +174,7 @@ pub(crate) struct Problem {
     #[schema(nullable = false)]
     last: Option<Vec<LastOffset>>,
 
-    /// The sequence that the partition expects next from the producer (`sequence-gap`).
+    /// The sequence that the partition expects next from the producer, or a transaction's next step (`sequence-gap`).
     #[schema(nullable = false)]
     expected_seq: Option<i32>,
     /// The sequence in the request (`sequence-gap`).

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use tidegate_cluster::{Gateway, LogHandle, Permit, StartPosition, Topic, Work};
+use tidegate_cluster::{Gateway, Isolation, LogHandle, Permit, StartPosition, Topic, Work};
 use tidegate_types::{Offset, PartitionIndex, StoredBatches};
 
 use self::layout::{Layout, PageEncoder, PageRecord};
@@ -84,9 +84,11 @@ impl Search {
             let log = gateway
                 .open_log(&topic, partition)
                 .await
-                .map_err(|error| ApiError::from(error).with("partition", partition.get()))?;
+                .map_err(|error| ApiError::from(error).with("partition", partition.get()))?
+                .with_isolation(conditions.isolation);
             let readable = log.readable()?;
-            let first = match conditions.from {
+            // A lookup by time skips aborted records.
+            let first = match conditions.from.filter(|_| conditions.isolation == Isolation::Committed) {
                 Some(from) => log.resolve(StartPosition::Timestamp(from.millis())).await?,
                 None => readable.start,
             };

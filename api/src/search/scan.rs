@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use tidegate_cluster::Admission;
+use tidegate_cluster::{Admission, Isolation};
 use tidegate_types::{Offset, PartitionIndex, Record, StoredBatch, StoredBatches, Timestamp};
 
 use super::layout::record_bytes;
@@ -17,6 +17,7 @@ use crate::records::unpack::{UnpackError, unpack};
 /// What a search looks for.
 #[derive(Debug)]
 pub(crate) struct Conditions {
+    pub(crate) isolation: Isolation,
     pub(crate) order: Order,
     pub(crate) filter: Option<Arc<Filter>>,
     /// Only records with at least this timestamp.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tidegate_cluster::Gateway;
 use tidegate_cluster::security::{AuditKind, AuditedCall, Direction, InFlight};
 use tidegate_listener::client::Client;
+use tidegate_types::TransactionId;
 
 use crate::auth::audit::is_refusal;
 use crate::auth::authenticate::authenticate;
@@ -142,5 +143,21 @@ impl SocketAccess {
             };
             node.audit(AuditKind::Refusal, &call);
         }
+    }
+
+    /// Records that the caller has aborted the transaction of another user. The event is the same as over HTTP.
+    pub(super) fn audit_abort(&self, node: &Gateway, request_id: &str, id: TransactionId) {
+        let Some(identity) = self.caller.as_ref().map(Gateway::identity) else { return };
+        let call = AuditedCall {
+            operation: "abortTransaction",
+            path: &format!("/v1/transactions/{id}/abort"),
+            request_id,
+            host: self.client.address,
+            caller: Some(&identity),
+            error: None,
+            body: None,
+            created: None,
+        };
+        node.audit(AuditKind::Change, &call);
     }
 }

@@ -5,7 +5,8 @@
 //! | [`wire`] | messages: their limits, slow clients, closing |
 //! | [`requests`] | the frames of clients |
 //! | [`protocol`] | the rules of the protocol and the credit, without I/O |
-//! | [`subscribe`], [`produce`] | carrying out requests |
+//! | [`subscribe`], [`produce`], [`transact`] | carrying out requests |
+//! | [`transaction_frames`], [`turns`] | the frames of transactions; their order, and their effect on members |
 //! | [`access`] | the caller: its credential, its quota, its refusals |
 //! | [`task`] | the loop |
 
@@ -15,4 +16,7 @@ mod protocol;
 pub(crate) mod requests;
 mod subscribe;
 pub(crate) mod task;
+mod transact;
+pub(crate) mod transaction_frames;
+mod turns;
 pub(crate) mod wire;

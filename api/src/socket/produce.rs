@@ -13,9 +13,10 @@ use crate::error::ApiError;
 use crate::live::schemas::ProducedFrame;
 use crate::produce::idempotency_headers::{FrameProducer, frame_identity};
 use crate::produce::problem::{Form, produce_problem};
-use crate::produce::response::{ProduceResult, RESULT_BYTES, durability, places};
-use crate::produce::submit::{AckOptions, BatchKind, submit_batches, submit_json};
+use crate::produce::response::{RESULT_BYTES, durability, places};
+use crate::produce::submit::{AckOptions, BatchKind, read_condition, submit_batches, submit_json};
 use crate::request::{Handling, require_partition};
+use crate::schemas::offsets::ProduceResult;
 
 /// The fields of a [`ProducedFrame`] without its results take less than this.
 const ENVELOPE_BYTES: usize = 256;
@@ -45,11 +46,8 @@ pub(super) async fn submit(
     let partition = frame.partition.map(PartitionIndex::new);
     let has_batches = !batches.is_empty();
     if frame.records.is_some() == has_batches || has_batches && frame.producer.is_some() {
-        return Err(ApiError::invalid(
-            "/records",
-            "exactly-one-of",
-            "a frame has records, or stored batches that name their producer themselves",
-        ));
+        let detail = "a frame has records, or stored batches that name their producer themselves";
+        return Err(ApiError::invalid("/records", "exactly-one-of", detail));
     }
     match partition {
         Some(partition) => require_partition(&topic, partition)?,
@@ -71,6 +69,7 @@ pub(super) async fn submit(
     let options = ProduceOptions {
         identity,
         partition,
+        expected_offset: read_condition(frame.expected_offset, acks, '/')?,
         acks,
         timeout: Some(timeout),
         is_pipelined: true,

@@ -130,7 +130,7 @@ impl<F> ProtocolState<F> {
                 self.get(frame.sub)?.flow.is_paused = matches!(request, Request::Pause(_));
                 Ok(())
             }
-            Request::Produce(..) | Request::Ack(_)
+            Request::Produce(..) | Request::Ack(_) | Request::Transaction(_)
                 if request.id().is_some() && self.in_flight.len() >= IN_FLIGHT_MAX =>
             {
                 Err(ApiError::new(ErrorCode::TooManyInFlight, "the socket has too many requests without an answer")
@@ -199,6 +199,8 @@ mod tests {
             protocol.in_flight.insert(id as u64);
         }
         assert!(matches!(admit(&mut protocol, &produce(IN_FLIGHT_MAX)), Err(Refusal::Failure(_))));
+        let begin = json!({"op": "begin", "id": IN_FLIGHT_MAX});
+        assert!(matches!(admit(&mut protocol, &begin), Err(Refusal::Failure(_))));
         assert!(matches!(admit(&mut protocol, &produce(0)), Err(Refusal::Violation(_))));
     }
 

@@ -8,6 +8,7 @@ use tidegate_types::ErrorCode;
 use tidegate_types::suggest::nearest;
 use utoipa::ToSchema;
 
+use super::transaction_frames::TransactionRequest;
 use crate::error::ApiError;
 use crate::filter::with_filter_fields;
 use crate::live::frames::split;
@@ -18,7 +19,7 @@ use crate::records::write_json::ValueShape;
 use crate::request::parse_json;
 use crate::schemas::groups::{AssignorName, GroupReset};
 
-const OPS: [&str; 13] = [
+const OPS: [&str; 18] = [
     "hello",
     "auth",
     "subscribe",
@@ -30,6 +31,11 @@ const OPS: [&str; 13] = [
     "unsubscribe",
     "seek",
     "produce",
+    "execute",
+    "begin",
+    "step",
+    "commit",
+    "abort",
     "ping",
     "pong",
 ];
@@ -48,6 +54,7 @@ pub(super) enum Request {
     Seek(SeekFrame),
     /// With the batches of a binary message.
     Produce(Box<ProduceFrame>, Bytes),
+    Transaction(Box<TransactionRequest>),
     Ping(ClientPingFrame),
     Pong,
 }
@@ -82,6 +89,11 @@ impl Request {
             "resume" => Self::Resume(parse_json(json)?),
             "unsubscribe" => Self::Unsubscribe(parse_json(json)?),
             "seek" => Self::Seek(parse_json(json)?),
+            "execute" => Self::Transaction(Box::new(TransactionRequest::Execute(parse_json(json)?))),
+            "begin" => Self::Transaction(Box::new(TransactionRequest::Begin(parse_json(json)?))),
+            "step" => Self::Transaction(Box::new(TransactionRequest::Step(parse_json(json)?))),
+            "commit" => Self::Transaction(Box::new(TransactionRequest::Commit(parse_json(json)?))),
+            "abort" => Self::Transaction(Box::new(TransactionRequest::Abort(parse_json(json)?))),
             "ping" => Self::Ping(parse_json(json)?),
             "pong" => parse_json::<ClientPingFrame>(json).map(|_| Self::Pong)?,
             other => {
@@ -101,6 +113,7 @@ impl Request {
             Self::Subscribe(frame) => frame.id,
             Self::Join(frame) => frame.id,
             Self::Produce(frame, _) => Some(frame.id),
+            Self::Transaction(request) => Some(request.id()),
             Self::Credit(_) | Self::Ping(_) | Self::Pong => None,
         }
     }
@@ -327,6 +340,9 @@ pub(crate) struct ProduceFrame {
     /// The partition of all records. It is required with `producer` and with stored batches.
     #[schema(nullable = false)]
     pub(super) partition: Option<u32>,
+    /// A condition, as in `produceToPartition`. It needs a partition.
+    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    pub(super) expected_offset: Option<u64>,
     /// The records. In the binary protocol, stored batches can follow the frame instead.
     #[schema(nullable = false, value_type = Option<Vec<ProduceRecord>>)]
     pub(super) records: Option<Box<RawValue>>,

@@ -20,8 +20,10 @@ use tokio::time::{Instant, Sleep, sleep};
 use super::access::SocketAccess;
 use super::produce::{self, Produced, Producing};
 use super::protocol::{Flow, IN_FLIGHT_MAX, ProtocolState, Refusal, SUBSCRIPTIONS_MAX, SocketSubscription};
-use super::requests::{HelloFrame, Request, invalid_frame};
+use super::requests::{AckFrame, HelloFrame, Request, invalid_frame};
 use super::subscribe::SocketSettings;
+use super::transact::{Change, Transacted};
+use super::turns::{Answered, MemberMove, Turns};
 use super::wire::{Received, SocketEnd, Wire};
 use crate::error::ApiError;
 use crate::live::cache::{LiveCache, admit_message};
@@ -49,6 +51,7 @@ struct Task {
     id: String,
     protocol: ProtocolState<Box<Feed>>,
     producing: FuturesUnordered<Producing>,
+    turns: Turns,
     /// The end of the time for `hello`, then the next ping.
     timer: Pin<Box<Sleep>>,
     /// Counts the messages that are being written.
@@ -72,7 +75,8 @@ pub(crate) async fn serve(
     let access = SocketAccess::new(client);
     let protocol = ProtocolState::new();
     let producing = FuturesUnordered::new();
-    let mut task = Task { wire, settings, gateway, access, id, protocol, producing, timer, sending: None };
+    let turns = Turns::default();
+    let mut task = Task { wire, settings, gateway, access, id, protocol, producing, turns, timer, sending: None };
     let Err(end) = task.run().await;
     tracing::debug!(request_id = task.id, ?end, "the socket ends");
     // Rare steps are boxed, so that an idle socket does not hold their memory.
@@ -134,6 +138,11 @@ impl Task {
             && let Poll::Ready(Some(produced)) = self.producing.poll_next_unpin(context)
         {
             self.answer_produce(produced);
+        }
+        while self.wire.queued_bytes < ROUND_BYTES
+            && let Poll::Ready(Some(answered)) = self.turns.poll_next(context, &self.settings, &mut self.protocol)
+        {
+            self.answer_transaction(answered);
         }
         if self.access.may_send(context) {
             self.poll_feeds(context)?;
@@ -217,7 +226,9 @@ impl Task {
         self.fail_acks(&mut subscription.feed, error);
         self.send_error(None, Some(subscription.number), error);
         match error.code() {
-            _ if !self.protocol.subscriptions.is_empty() || !self.producing.is_empty() => Ok(()),
+            _ if !self.protocol.subscriptions.is_empty() || !self.producing.is_empty() || !self.turns.is_idle() => {
+                Ok(())
+            }
             code @ ErrorCode::Unauthenticated => Err(SocketEnd::Close(4401, code)),
             code @ ErrorCode::Forbidden => Err(SocketEnd::Close(4403, code)),
             code @ ErrorCode::FencedMemberEpoch => Err(SocketEnd::Close(4409, code)),
@@ -248,7 +259,7 @@ impl Task {
         };
         let mut bytes = bytes.len();
         let mut requests = vec![request.map_err(|error| self.violation(None, &error))?];
-        while let Some(request) = requests.pop() {
+        while let Some(mut request) = requests.pop() {
             if !requests.is_empty() {
                 // Each subscription of `hello` may compile a filter.
                 tokio::task::yield_now().await;
@@ -258,9 +269,18 @@ impl Task {
                 Request::Join(frame) => (frame.id, Some(frame.sub)),
                 other => (other.id(), None),
             };
-            match self.carry_out(request, std::mem::take(&mut bytes), &mut requests).await {
+            let moved = match &mut request {
+                Request::Transaction(request) => MemberMove::resolve(request, &mut self.protocol),
+                _ => None,
+            };
+            match self.carry_out(request, moved.as_ref(), std::mem::take(&mut bytes), &mut requests).await {
                 Ok(()) => {}
-                Err(Refusal::Failure(error)) => self.send_error(id, sub, &error),
+                Err(Refusal::Failure(error)) => {
+                    if let Some(moved) = moved {
+                        moved.settle(&mut self.protocol, Err(&error));
+                    }
+                    self.send_error(id, sub, &error);
+                }
                 Err(Refusal::Violation(error)) => return Err(self.violation(id, &error)),
             }
         }
@@ -268,7 +288,13 @@ impl Task {
     }
 
     /// Carries out a request of so many bytes. Those that it contains are added to `later`, the last one first.
-    async fn carry_out(&mut self, request: Request, bytes: usize, later: &mut Vec<Request>) -> Result<(), Refusal> {
+    async fn carry_out(
+        &mut self,
+        request: Request,
+        moved: Option<&MemberMove>,
+        bytes: usize,
+        later: &mut Vec<Request>,
+    ) -> Result<(), Refusal> {
         self.gateway.confirm().await.map_err(|error| Refusal::Violation(error.into()))?;
         self.protocol.admit(&request)?;
         if matches!(request, Request::Subscribe(_) | Request::Join(_) | Request::Seek(_) | Request::Produce(..)) {
@@ -307,15 +333,11 @@ impl Task {
                 let cursor = Some(subscription.feed.cursor(false));
                 self.send(&OkFrame { id, sub: Some(frame.sub), cursor });
             }
-            Request::Ack(frame) => {
-                let no_member = || {
-                    ApiError::invalid(
-                        "/sub",
-                        "not-a-member",
-                        "only the member of a group commits; others keep their cursor",
-                    )
-                };
-                self.protocol.get(frame.sub)?.feed.member().ok_or_else(no_member)?.ack(id, frame.cursor)?;
+            Request::Ack(frame) => self.ack(frame)?,
+            Request::Transaction(request) => {
+                self.access.admit(bytes)?;
+                let memory = self.settings.state.gateway()?.in_flight().admit(bytes).map_err(ApiError::from)?;
+                self.turns.push(request, moved.cloned(), memory);
                 self.protocol.in_flight.extend(id);
             }
             Request::Produce(frame, batches) => {
@@ -331,6 +353,18 @@ impl Task {
             Request::Ping(ping) => self.send(&PongFrame { t: ping.t }),
             Request::Credit(_) | Request::Pong => {}
         }
+        Ok(())
+    }
+
+    fn ack(&mut self, frame: AckFrame) -> Result<(), ApiError> {
+        self.turns.check_ack(frame.sub)?;
+        let Some(member) = self.protocol.get(frame.sub)?.feed.member() else {
+            let detail = "only the member of a group commits; others keep their cursor";
+            return Err(ApiError::invalid("/sub", "not-a-member", detail));
+        };
+
+        member.ack(frame.id, frame.cursor)?;
+        self.protocol.in_flight.extend(frame.id);
         Ok(())
     }
 
@@ -367,9 +401,35 @@ impl Task {
         }
     }
 
+    fn answer_transaction(&mut self, Answered { id, result }: Answered) {
+        self.protocol.in_flight.remove(&id);
+        match result {
+            Ok(Transacted { frames, change }) => {
+                if let Change::Aborted { id, is_audited: true } = change {
+                    self.access.audit_abort(&self.gateway, &self.id, id);
+                }
+                frames.iter().for_each(|frame| self.send(frame));
+            }
+            Err(error) => self.send_error(Some(id), None, &error),
+        }
+    }
+
+    /// Lets the running frame finish, because it may begin a transaction. Then aborts the open ones.
+    async fn end_transactions(&mut self) {
+        for answered in self.turns.close(&self.settings, &mut self.protocol).await {
+            self.answer_transaction(answered);
+        }
+        if let Ok(caller) = self.settings.state.gateway_of_admitted() {
+            std::mem::take(&mut self.turns).abort_open(caller).await;
+        }
+    }
+
     /// Ends the subscriptions and closes the socket. A stopping node first answers the records that it has queued.
     async fn finish(mut self, end: SocketEnd) {
         // Without its standing the node reaches no coordinator. The client commits through another node.
+        if end != SocketEnd::UNCONFIRMED {
+            self.end_transactions().await;
+        }
         while let Some(number) =
             self.protocol.subscriptions.front().map(|it| it.number).filter(|_| end != SocketEnd::UNCONFIRMED)
         {

@@ -39,7 +39,7 @@ Exit codes:
   130  Ctrl-C";
 
 /// The order of all commands on the help page, those of the binary included.
-const ORDER: [&str; 29] = [
+const ORDER: [&str; 30] = [
     "serve",
     "dev",
     "topic",
@@ -48,6 +48,7 @@ const ORDER: [&str; 29] = [
     "tail",
     "find",
     "group",
+    "transaction",
     "cluster",
     "node",
     "config",
@@ -146,6 +147,10 @@ pub(crate) enum Command<L: Subcommand> {
     #[command(subcommand)]
     #[command(after_help = "Examples:\n  tidegate group list\n  tidegate group describe billing")]
     Group(group::GroupCommand),
+    /// Show open transactions, and abort one that holds up readers
+    #[command(subcommand)]
+    #[command(after_help = "Examples:\n  tidegate transaction list")]
+    Transaction(crate::transaction::TransactionCommand),
     /// Show the cluster's status and configs; add, remove and replace nodes
     #[command(subcommand)]
     #[command(after_help = "Examples:\n  tidegate cluster status\n  tidegate cluster health")]

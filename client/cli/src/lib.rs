@@ -39,6 +39,7 @@ pub mod syntax;
 mod tail;
 pub mod terminal;
 mod topic;
+mod transaction;
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -96,6 +97,7 @@ fn execute<L: Subcommand>(
         Command::Tail(arguments) => tail::run(arguments, invocation),
         Command::Find(arguments) => find::run(arguments, invocation),
         Command::Group(command) => group::run(command, invocation),
+        Command::Transaction(command) => transaction::run(command, invocation),
         Command::Cluster(command) => cluster::run(command, invocation),
         Command::Partition(command) => partition::run(command, invocation),
         Command::Node(command) => node::run(command, invocation),

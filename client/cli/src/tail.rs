@@ -9,9 +9,10 @@ use tidegate_client::{Client, Followed, Follower, Record};
 use crate::consume::{copy, finish};
 use crate::failure::Failure;
 use crate::invocation::Invocation;
-use crate::record::read::{Event, ReadOptions, Reader, known};
+use crate::record::position::PositionArgument;
+use crate::record::read::{Event, ReadOptions, Reader, known, spans};
 use crate::record::show::{Show, record_format};
-use crate::record::span::{Known, Span};
+use crate::record::span::{Range, Span};
 use crate::record::template::Template;
 use crate::record::{parse_partition, parse_records};
 use crate::syntax::topic_name;
@@ -75,18 +76,21 @@ async fn tail(arguments: &Arguments, invocation: &Invocation, show: &mut Show<'_
     let topic = invocation.watched(client.describe_topic(&arguments.topic)).await?;
     let known = known(&client, &topic, &arguments.partitions, &invocation.output).await?;
     let options = ReadOptions { limit: Some(arguments.lines), timeout: invocation.timeout(), ..ReadOptions::default() };
-    for record in &last(arguments.lines, &client, &topic.name, &known, options.clone()).await? {
+    let from = if arguments.lines == 0 { PositionArgument::End } else { PositionArgument::BeforeEnd(arguments.lines) };
+    // The range has no time, so it needs no clock.
+    let tails = spans(&client, &topic.name, &known, &Range { from, until: None, follow: false }, 0).await?;
+    for record in &last(arguments.lines, &client, &topic.name, &tails, options.clone()).await? {
         show.record(record)?;
     }
     if arguments.follow {
         show.flush()?;
-        match client.follow(&topic.name, known.iter().map(|known| (known.partition, known.latest))).await {
+        let after = |tail: &Span| Span { next: tail.end.unwrap_or(tail.next), end: None, ..*tail };
+        let spans: Vec<_> = tails.iter().map(after).collect();
+        match client.follow(&topic.name, spans.iter().map(|span| (span.partition, span.next))).await {
             Ok(follower) => return follow(follower, invocation, show).await,
             // Many proxies pass no WebSockets on.
             Err(error) => invocation.output.note(&format!("no WebSocket ({error}); polling instead")),
         }
-        let spans: Vec<_> =
-            known.iter().map(|k| Span { partition: k.partition, next: k.latest, end: None, end_time: None }).collect();
         let options = ReadOptions { follow: true, limit: None, ..options };
         copy(&mut Reader::open(&client, &topic.name, &spans, options).await?, invocation, show, None).await?;
     }
@@ -122,12 +126,11 @@ async fn last(
     lines: u64,
     client: &Client,
     topic: &str,
-    known: &[Known],
+    spans: &[Span],
     options: ReadOptions,
 ) -> Result<VecDeque<Record>, Failure> {
-    let spans: Vec<_> = known.iter().filter(|_| lines > 0).map(|known| end_of(*known, lines)).collect();
     let count = usize::try_from(lines).unwrap_or(usize::MAX);
-    let mut reader = Reader::open(client, topic, &spans, options).await?;
+    let mut reader = Reader::open(client, topic, spans, options).await?;
     let mut last = VecDeque::new();
     let mut records = VecDeque::new();
     let mut partition = None;
@@ -139,11 +142,6 @@ async fn last(
         records.extend(page.records);
     }
     Ok(merge(last, records, count))
-}
-
-fn end_of(known: Known, records: u64) -> Span {
-    let next = known.latest.saturating_sub(records).max(known.earliest);
-    Span { partition: known.partition, next, end: Some(known.latest), end_time: None }
 }
 
 /// Merges two lists by timestamp from their ends, and returns the last `count` records. Each list keeps its order.

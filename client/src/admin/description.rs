@@ -64,12 +64,22 @@ pub struct PartitionDescription {
     /// The offset after the last acknowledged record, if the leader has the partition open and knows that offset.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub latest_offset: Option<u64>,
+    /// No transaction is open below this offset. `None` without `latest_offset`, and from an older server.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_stable_offset: Option<u64>,
     /// Bytes of the partition's segments, if the leader has it open.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub size_bytes: Option<u64>,
     /// `online`, `read-only` or `offline`. Newer servers may have more states.
     #[serde(default)]
     pub state: String,
+}
+
+impl PartitionDescription {
+    /// The offset below which committed records can be read, if the leader knows it.
+    pub fn readable_end(&self) -> Option<u64> {
+        self.last_stable_offset.or(self.latest_offset)
+    }
 }
 
 /// One config of a topic, or of the cluster.

@@ -8,3 +8,4 @@ pub(crate) mod moves;
 pub mod node_status;
 pub mod security;
 pub mod topics;
+pub(crate) mod transactions;

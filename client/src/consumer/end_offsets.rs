@@ -63,7 +63,7 @@ impl EndOffsets {
         let ends: HashMap<u32, Option<u64>> = described
             .iter()
             .flat_map(|topic| &topic.partitions)
-            .map(|partition| (partition.partition, partition.latest_offset))
+            .map(|partition| (partition.partition, partition.readable_end()))
             .collect();
         let senders = self.0.lock();
         for (partition, sender) in senders.get(topic).into_iter().flatten() {

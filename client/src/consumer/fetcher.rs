@@ -26,7 +26,8 @@ use super::context::{FetcherContext, RESPONSES_MAX};
 use super::end_offsets::EndOffset;
 use crate::error::Error;
 use crate::fetch::{
-    Fetch, FetchedBatches, OffsetQuery, OffsetReset, Offsets, StartPosition, batches_call, offsets_call,
+    Fetch, FetchedBatches, OffsetQuery, OffsetReset, Offsets, StartPosition, batches_call, offsets_call, read_tail,
+    tail_call,
 };
 use crate::transport::backoff::backoff;
 use crate::transport::call::Call;
@@ -267,28 +268,28 @@ impl Fetcher {
         let end = match (self.end, self.until) {
             (Some(end), _) => end,
             (None, Until::Never) if self.context.config.snapshot => {
-                self.offsets(Some(OffsetQuery::Latest)).await?.latest_offset
+                self.offsets(Some(OffsetQuery::Latest)).await?.last_stable_offset
             }
             (None, Until::Never) => u64::MAX,
             (None, Until::Offset(end)) => end,
-            (None, Until::Latest) => self.offsets(Some(OffsetQuery::Latest)).await?.latest_offset,
+            (None, Until::Latest) => self.offsets(Some(OffsetQuery::Latest)).await?.last_stable_offset,
             (None, Until::Timestamp(millis)) => {
                 let offsets = self.offsets(Some(OffsetQuery::Timestamp(millis))).await?;
-                offsets.offset.unwrap_or(offsets.latest_offset)
+                offsets.offset.unwrap_or(offsets.last_stable_offset)
             }
         };
         self.end = Some(end);
         let position = match from {
             StartPosition::Offset(offset) => offset,
             StartPosition::Earliest => self.offsets(None).await?.earliest_offset,
-            StartPosition::Latest => self.offsets(Some(OffsetQuery::Latest)).await?.latest_offset,
+            StartPosition::Latest => self.offsets(Some(OffsetQuery::Latest)).await?.last_stable_offset,
             StartPosition::Timestamp(millis) => {
                 let offsets = self.offsets(Some(OffsetQuery::Timestamp(millis))).await?;
-                offsets.offset.unwrap_or(offsets.latest_offset)
+                offsets.offset.unwrap_or(offsets.last_stable_offset)
             }
             StartPosition::Tail(records) => {
-                let offsets = self.offsets(None).await?;
-                offsets.latest_offset.saturating_sub(records).max(offsets.earliest_offset)
+                let call = tail_call(&self.topic, self.partition, records);
+                self.request(call, Duration::ZERO, |answer| read_tail(&answer)).await?.start
             }
         };
         self.state = State::Reading(position);
@@ -303,7 +304,9 @@ impl Fetcher {
             return Ok(()); // The consumer was dropped.
         }
         let request = context.requests.acquire().await;
-        let max_wait = context.max_wait();
+        // All offsets below such an end exist. If only markers are left of them, the server would wait for a record.
+        let is_end_written = matches!(self.until, Until::Latest | Until::Timestamp(_));
+        let max_wait = if is_end_written { Duration::ZERO } else { context.max_wait() };
         let fetch = Fetch {
             max_bytes: Some(context.fetch_bytes() as u64),
             max_wait: Some(max_wait).filter(|wait| !wait.is_zero()),
@@ -316,9 +319,10 @@ impl Fetcher {
         // A response may continue behind the end.
         self.state = State::Reading(fetched.next_offset.min(self.end.unwrap_or(u64::MAX)));
         let bytes = fetched.bytes.len();
-        if bytes == 0 {
+        if fetched.next_offset == position {
             if context.config.snapshot {
-                return self.finish_snapshot(position, fetched.high_watermark).await;
+                let end = fetched.last_stable_offset.unwrap_or(fetched.high_watermark);
+                return self.finish_snapshot(position, end).await;
             }
             // A server that is stopping answers at once although no record has arrived.
             if start.elapsed() < EMPTY_FETCH_INTERVAL {
@@ -342,18 +346,17 @@ impl Fetcher {
     }
 
     /// Ends a snapshot after an empty response. It is an error if the partition goes on.
-    async fn finish_snapshot(&mut self, position: u64, high_watermark: u64) -> Result<(), Error> {
-        if high_watermark > position {
-            let reason = format!(
-                "it has no records from offset {position}, although the partition has records up to {high_watermark}"
-            );
+    async fn finish_snapshot(&mut self, position: u64, end: u64) -> Result<(), Error> {
+        if end > position {
+            let reason =
+                format!("it has no records from offset {position}, although the partition has records up to {end}");
             return Err(Error::Answer { call: "a fetch of batches".to_owned(), reason });
         }
 
         // The high watermark of a new leader can be below the end. That leader refuses this query.
         let context = Arc::clone(&self.context);
         let _request = context.requests.acquire().await;
-        if self.offsets(Some(OffsetQuery::Latest)).await?.latest_offset > position {
+        if self.offsets(Some(OffsetQuery::Latest)).await?.last_stable_offset > position {
             return Ok(());
         }
         self.state = State::Stopped;

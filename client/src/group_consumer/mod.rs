@@ -3,6 +3,7 @@
 mod config;
 mod listener;
 mod poll;
+mod worker;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,6 +17,7 @@ pub use self::config::GroupConsumerBuilder;
 pub use self::listener::RebalanceListener;
 use self::poll::Polled;
 pub use self::poll::{GroupGap, GroupPoll, GroupPosition, GroupRecord};
+pub use self::worker::Worker;
 use crate::admin::description::GroupTopicPartition;
 use crate::admin::group::GroupOffset;
 use crate::error::Error;
@@ -47,6 +49,8 @@ pub struct GroupConsumer {
     config: GroupConsumerBuilder,
     path: [String; 4],
     cursor: Option<String>,
+    /// The cursor that the last poll has sent.
+    previous_cursor: Option<String>,
     /// Whether a join was sent. The group may have the member even if the answer was lost.
     has_joined: bool,
     /// The partitions, and the offset behind the last returned record in each.
@@ -75,6 +79,7 @@ impl GroupConsumerBuilder {
             path: ["groups".to_owned(), self.group.clone(), "members".to_owned(), random_id()],
             config: self,
             cursor: None,
+            previous_cursor: None,
             has_joined: false,
             positions: Vec::new(),
             given_up: Vec::new(),
@@ -204,7 +209,7 @@ impl GroupConsumer {
         };
         let positions = std::mem::replace(&mut self.positions, polled.assignment);
         self.given_up = positions.into_iter().filter(|at| !now.contains(&at.partition)).collect();
-        self.cursor = Some(polled.cursor);
+        self.previous_cursor = self.cursor.replace(polled.cursor);
         self.seeks.clear();
         self.paused.retain(|partition| now.contains(partition));
         let skipped = std::mem::take(&mut self.skipped).into_iter().chain(polled.skipped).collect();

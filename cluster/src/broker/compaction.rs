@@ -86,7 +86,7 @@ impl Broker {
 
         // A replica may have returned since the run began. One that returns later knows the floor. Records without a
         // key are also removed after `tombstones_from`.
-        last.offset >= tombstones_from
-            || last.offset < self.first_needed_tombstone(PartitionRef::new(&topic, partition)).await
+        let removed_end = last.offset.next().min(tombstones_from);
+        removed_end <= self.first_needed_tombstone(PartitionRef::new(&topic, partition)).await
     }
 }

@@ -3,6 +3,7 @@
 mod changes;
 mod compaction;
 mod health;
+mod orphans;
 pub mod peer_service;
 mod registration;
 
@@ -45,6 +46,7 @@ use crate::security::quota::Meters;
 use crate::security::{Accounts, Identity};
 use crate::standing::Standing;
 use crate::subscription::{FetchContext, KeyIndexes};
+use crate::transactions::{MarkerSender, TransactionCoordinator};
 
 /// The parts of a broker. Nothing else may write to the store while the broker runs.
 #[derive(Debug)]
@@ -91,6 +93,8 @@ struct Inner {
     logs: Logs,
     appends: Arc<AppendQueues>,
     groups: Arc<Coordinators<GroupCoordinator>>,
+    transactions: Arc<Coordinators<TransactionCoordinator>>,
+    markers: MarkerSender,
     key_indexes: KeyIndexes,
     rates: Mutex<RateHistory>,
     changes: Changes,
@@ -136,11 +140,26 @@ impl Broker {
             clock: Arc::clone(&clock),
             metadata: metadata.clone(),
         });
+        let groups =
+            Coordinators::<GroupCoordinator>::start(
+                &partitions,
+                &fetch_context,
+                &config.limits,
+                |never| match never {},
+            )?;
+        let markers = MarkerSender::new(Arc::clone(&leaders), Arc::clone(&groups), Arc::clone(&quorum));
         let inner = Inner {
             logs: Logs::new(Arc::clone(&leaders), Arc::clone(&quorum)),
             appends: AppendQueues::new(Arc::clone(&leaders), &config.limits),
             leaders,
-            groups: Coordinators::start(&partitions, &fetch_context, &config.limits)?,
+            groups,
+            transactions: Coordinators::start(
+                &partitions,
+                &fetch_context,
+                &config.limits,
+                markers.clone().into_runner(),
+            )?,
+            markers,
             key_indexes: KeyIndexes::default(),
             rates: Mutex::default(),
             changes: Changes::default(),
@@ -162,26 +181,30 @@ impl Broker {
             fetch_context,
             config,
         };
-        let broker = Self { inner: Arc::new(inner) };
-        broker.register().await?;
-        if let Some(controller) = &broker.inner.controller {
+        Self { inner: Arc::new(inner) }.open().await
+    }
+
+    async fn open(self) -> Result<Self, Error> {
+        self.register().await?;
+        if let Some(controller) = &self.inner.controller {
             controller.begin_stamps();
         }
         // Before any partition is opened, because topics inherit configs from the cluster.
-        broker.seed_cluster_config().await?;
-        broker.inner.partitions.start(&broker.inner.quorum.image_at_start()).await?;
-        broker.inner.partitions.spawn(|_| broker.inner.changes.clone().relay(broker.inner.metadata.clone()));
-        if let Err(error) = broker.go_online().await {
-            broker.stop().await;
+        self.seed_cluster_config().await?;
+        self.inner.partitions.start(&self.inner.quorum.image_at_start()).await?;
+        self.inner.partitions.spawn(|_| self.inner.changes.clone().relay(self.inner.metadata.clone()));
+        if let Err(error) = self.go_online().await {
+            self.stop().await;
             return Err(error);
         }
-        Ok(broker)
+        Ok(self)
     }
 
     /// Refuses new appends, answers fetches that wait, finishes the appends that were admitted, syncs and closes every
     /// log.
     pub async fn stop(&self) {
         self.drain();
+        self.inner.transactions.stop();
         self.inner.groups.stop();
         self.inner.partitions.stop().await;
     }
@@ -284,6 +307,7 @@ impl Broker {
     pub(crate) async fn answer_for_client(&self, request: &PeerRequest) -> PeerResponse {
         let result = match request.kind {
             Kind::Group => self.groups().answer_peer(request).await,
+            Kind::Transaction => self.transactions().answer_peer(request).await,
             _ => self.leaders().answer(request).await,
         };
         PeerResponse { from: self.partitions().links().node(), result }
@@ -307,6 +331,11 @@ impl Broker {
     /// The coordinators of consumer groups.
     pub(crate) fn groups(&self) -> &Arc<Coordinators<GroupCoordinator>> {
         &self.inner.groups
+    }
+
+    /// The coordinators of transactions.
+    pub(crate) fn transactions(&self) -> &Arc<Coordinators<TransactionCoordinator>> {
+        &self.inner.transactions
     }
 
     /// The indexes of the latest records of keys.

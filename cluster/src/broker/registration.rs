@@ -86,6 +86,7 @@ impl Broker {
         self.inner.partitions.spawn(|_| self.clone().report_health());
         self.inner.partitions.spawn(|_| self.clone().run_compaction());
         self.inner.partitions.spawn(|_| self.clone().resign());
+        self.inner.partitions.spawn(|_| self.clone().abort_orphans());
         if self.config().peer_address.is_some() {
             self.inner.partitions.spawn(|_| self.clone().stay_online());
             self.inner.partitions.spawn(|_| self.clone().propose_in_sync());

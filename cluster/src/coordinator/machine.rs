@@ -5,11 +5,14 @@ use std::time::Duration;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tidegate_types::{BatchHeader, Record, Timestamp};
-use tokio::sync::watch;
+use tidegate_types::{
+    BatchHeader, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerStamp, Record, Timestamp,
+};
+use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
 use super::wire::WireError;
+use crate::append::Marker;
 use crate::error::Error;
 use crate::metadata::image::MetadataImage;
 use crate::peer::message::Kind;
@@ -28,11 +31,30 @@ pub(crate) trait StateMachine: Default + Send + Sync + 'static {
     type Call: Clone + Serialize + DeserializeOwned + Send + Sync;
     type Reply: Serialize + DeserializeOwned + Send;
     type Record: Send + Sync;
+    /// Work outside the machine's partition. Its result returns as a call.
+    type Effect;
+
+    /// The machine of a partition that this node leads in an epoch, before the replay.
+    fn leading(_partition: PartitionIndex, _epoch: LeaderEpoch) -> Self {
+        Self::default()
+    }
 
     /// The key and the value of a record. A value of `None` is a tombstone.
     fn encode(record: &Self::Record) -> (Vec<u8>, Option<Vec<u8>>);
 
-    /// Applies a record of the log, also one of a control batch.
+    /// The kind of batch that holds a record.
+    fn batch_kind(_record: &Self::Record) -> BatchKind {
+        BatchKind::Plain
+    }
+
+    /// Notes that the records of a step are acknowledged. They have consecutive offsets from `first` on.
+    fn note_written(&mut self, _records: &[Self::Record], _first: Offset) {}
+
+    /// Takes the latest epoch of each producer that the partition knows, before the replay.
+    fn note_producers(&mut self, _producers: Vec<ProducerEpoch>) {}
+
+    /// Applies a record of the log, also one of a control batch. Below the last stable offset, aborted records are left
+    /// out, and committed ones are not transactional.
     fn replay(&mut self, batch: &BatchHeader, record: &Record<'_>) -> Result<(), WireError>;
 
     /// Ends the replay.
@@ -49,6 +71,11 @@ pub(crate) trait StateMachine: Default + Send + Sync + 'static {
     /// Decides a call. The answer or the error leaves when the records of the step are acknowledged.
     fn answer(&mut self, call: Self::Call, step: &mut Step<Self::Record>) -> Result<Answer<Self::Reply>, Error>;
 
+    /// The effects of the last step. They begin when its records are acknowledged, and are cancelled with the machine.
+    fn take_effects(&mut self) -> Vec<Self::Effect> {
+        Vec::new()
+    }
+
     /// Whether a second copy of a call has the same result as the first.
     fn is_repeatable(call: &Self::Call) -> bool;
 
@@ -59,6 +86,19 @@ pub(crate) trait StateMachine: Default + Send + Sync + 'static {
     fn next_check(&self) -> Option<Instant> {
         None
     }
+}
+
+/// The batch of a record. The partition checks no producer of these batches, because the machine has done that.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum BatchKind {
+    Plain,
+    /// Consecutive records with the same stamp are never split over batches.
+    Transactional(ProducerStamp),
+    /// The record stands for a marker. [`StateMachine::encode`] is not called for it.
+    Marker {
+        marker: Marker,
+        timestamp: Timestamp,
+    },
 }
 
 /// A topic that the nodes create at its first use.
@@ -86,5 +126,11 @@ pub(crate) enum Answer<R> {
         change: watch::Receiver<()>,
         at_most: Duration,
         reply: R,
+    },
+    /// The machine sends the reply when an effect has ended. If that takes too long, the caller gets `otherwise`.
+    Later {
+        reply: oneshot::Receiver<R>,
+        at_most: Duration,
+        otherwise: R,
     },
 }

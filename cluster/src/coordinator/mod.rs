@@ -4,8 +4,10 @@
 //! |---|---|
 //! | [`machine`] | the trait |
 //! | [`task`] | replays one partition, decides calls, appends, and answers |
+//! | [`batches`] | the records of a machine as batches, and back |
 //! | [`wire`] | Kafka's encoding of the fields of records |
 
+pub(crate) mod batches;
 mod machine;
 mod task;
 pub(crate) mod wire;
@@ -16,12 +18,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use tidegate_types::{Limits, PartitionIndex, TopicName};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-pub(crate) use self::machine::{Answer, InternalTopic, StateMachine, Step};
-use self::task::CallQueue;
+pub(crate) use self::machine::{Answer, BatchKind, InternalTopic, StateMachine, Step};
+use self::task::{CallQueue, RunEffect};
 use crate::error::Error;
 use crate::forward::{Leaders, PartitionRef, Retry, reply};
 use crate::partition::RoleChange;
@@ -58,10 +61,18 @@ impl<M: StateMachine> Coordinators<M> {
         registry: &Arc<PartitionRegistry>,
         context: &Arc<FetchContext>,
         limits: &Limits,
+        run_effect: impl Fn(M::Effect) -> BoxFuture<'static, M::Call> + Send + Sync + 'static,
     ) -> Result<Arc<Self>, Error> {
         let name = TopicName::new(M::TOPIC.name).map_err(|error| Error::Internal(error.to_string()))?;
         let tasks = watch::Sender::new(BTreeMap::new());
-        let supervisor = supervise(name, tasks.clone(), Arc::clone(registry), Arc::clone(context), limits.clone());
+        let supervisor = supervise(
+            name,
+            tasks.clone(),
+            Arc::clone(registry),
+            Arc::clone(context),
+            limits.clone(),
+            Arc::new(run_effect),
+        );
         let supervisor = AbortOnDropHandle::new(tokio::spawn(supervisor));
         Ok(Arc::new(Self { leaders: Arc::clone(&context.leaders), tasks, supervisor }))
     }
@@ -155,16 +166,23 @@ async fn supervise<M: StateMachine>(
     registry: Arc<PartitionRegistry>,
     context: Arc<FetchContext>,
     limits: Limits,
+    run_effect: RunEffect<M>,
 ) {
     let mut roles = registry.role_changes(&name);
     loop {
         let (index, role) = roles.next().await;
-        tasks.send_modify(|tasks| drop(tasks.remove(&index)));
+        let mut earlier = None;
+        tasks.send_modify(|tasks| earlier = tasks.remove(&index));
+        if let Some(Task { handle, .. }) = earlier {
+            // It may be about to queue an append, which the next machine has to replay.
+            handle.abort();
+            let _ = handle.await;
+        }
 
         let topic = context.metadata.borrow().image.topic(name.as_str()).cloned();
         let is_leading = matches!(role, RoleChange::Leading { .. });
         if let Some(partition) = topic.filter(|_| is_leading).and_then(|topic| registry.get(topic.id, index).ok()) {
-            let (queue, handle) = task::start(partition, Arc::clone(&context), limits.clone());
+            let (queue, handle) = task::start(partition, Arc::clone(&context), limits.clone(), Arc::clone(&run_effect));
             tasks.send_modify(|tasks| drop(tasks.insert(index, Task { queue, handle })));
         }
     }

@@ -1,24 +1,27 @@
 //! The task that owns the state machine of one partition. It is the only writer of that partition.
 //!
 //! ```text
-//!   calls ─> queue ─> all that wait are decided ─> one append ─> high watermark ─> answers
+//!   calls ─> queue ─> all that wait are decided ─> one append ─> high watermark ─> answers, effects
 //! ```
 //!
 //! An answer leaves only when the records that it depends on are acknowledged. If an append fails, the log has another
 //! state than the memory, so the task reads the log again.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use tidegate_types::limits::{BATCH_BYTES_MAX, BATCH_HEADER_BYTES};
-use tidegate_types::{Encoding, Limits, RecordSetBuilder, StoredBatches};
+use futures_util::future::BoxFuture;
+use tidegate_types::{Limits, Offset, RecordBatch, StoredBatches};
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 
+use super::batches;
 use super::machine::{Answer, StateMachine, Step};
-use crate::append::{Acks, Payload};
+use crate::admission::Admission;
 use crate::error::Error;
 use crate::forward::Log;
 use crate::metadata::image::{MetadataImage, VersionedImage};
@@ -31,15 +34,16 @@ const QUEUE_MAX: usize = 20_000;
 const STEP_CALLS: usize = 1_000;
 /// After this many records, a step takes no more calls.
 const STEP_RECORDS: usize = 5_000;
-/// The size of a batch, without its last record. Each request of a client fits: after a crash, its records are there or
-/// not.
-const BATCH_BYTES: usize = BATCH_BYTES_MAX - (1 << 20);
 /// How long an append may take before the log is read again.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait before the log is read again after an error.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// How long a call waits for its answer.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Carries out an effect, and returns the call that reports its result.
+pub(super) type RunEffect<M> =
+    Arc<dyn Fn(<M as StateMachine>::Effect) -> BoxFuture<'static, <M as StateMachine>::Call> + Send + Sync>;
 
 /// A call in the queue.
 struct Queued<M: StateMachine> {
@@ -88,6 +92,9 @@ impl<M: StateMachine> CallQueue<M> {
         };
         match answer? {
             Answer::Now(reply) => Ok(reply),
+            Answer::Later { reply, at_most, otherwise } => {
+                Ok(tokio::time::timeout(at_most, reply).await.ok().and_then(Result::ok).unwrap_or(otherwise))
+            }
             Answer::After { mut change, at_most, reply } => {
                 let _ = tokio::time::timeout(at_most, change.changed()).await;
                 Ok(reply)
@@ -106,14 +113,24 @@ pub(super) fn start<M: StateMachine>(
     partition: Arc<Partition>,
     context: Arc<FetchContext>,
     limits: Limits,
+    run_effect: RunEffect<M>,
 ) -> (CallQueue<M>, AbortOnDropHandle<()>) {
     let (sender, queue) = mpsc::channel(QUEUE_MAX);
     let metadata = context.metadata.clone();
-    let task = CoordinatorTask { partition, context, limits, metadata, image: Arc::default(), machine: M::default() };
+    let task = CoordinatorTask {
+        partition,
+        context,
+        limits,
+        metadata,
+        image: Arc::default(),
+        machine: M::default(),
+        run_effect,
+        effects: JoinSet::new(),
+    };
     (CallQueue(sender), AbortOnDropHandle::new(tokio::spawn(task.run(queue))))
 }
 
-struct CoordinatorTask<M> {
+struct CoordinatorTask<M: StateMachine> {
     partition: Arc<Partition>,
     context: Arc<FetchContext>,
     limits: Limits,
@@ -121,6 +138,8 @@ struct CoordinatorTask<M> {
     /// The metadata that the machine has.
     image: Arc<MetadataImage>,
     machine: M,
+    run_effect: RunEffect<M>,
+    effects: JoinSet<M::Call>,
 }
 
 impl<M: StateMachine> CoordinatorTask<M> {
@@ -132,7 +151,12 @@ impl<M: StateMachine> CoordinatorTask<M> {
                 tokio::time::sleep(RETRY_AFTER).await;
                 continue;
             }
+            for effect in self.machine.take_effects() {
+                self.effects.spawn((self.run_effect)(effect));
+            }
+
             let first = tokio::select! {
+                Some(done) = self.effects.join_next() => done.ok().map(|call| Queued { call, waiter: None }),
                 call = queue.recv() => match call {
                     Some(call) => Some(call),
                     None => return,
@@ -142,6 +166,11 @@ impl<M: StateMachine> CoordinatorTask<M> {
             };
             is_loaded = self.step(first, &mut queue).await;
         }
+    }
+
+    /// The result of an effect that has ended.
+    fn next_result(&mut self) -> Option<Queued<M>> {
+        Some(Queued { call: self.effects.try_join_next()?.ok()?, waiter: None })
     }
 
     fn begin_step(&self) -> Step<M::Record> {
@@ -165,7 +194,7 @@ impl<M: StateMachine> CoordinatorTask<M> {
                 answers.push((waiter, self.machine.answer(call, &mut step)));
             }
             let is_full = answers.len() >= STEP_CALLS || step.records.len() >= STEP_RECORDS;
-            next = if is_full { None } else { queue.try_recv().ok() };
+            next = if is_full { None } else { self.next_result().or_else(|| queue.try_recv().ok()) };
         }
         // Afterwards, because calls that renew a time limit may have waited.
         if queue.is_empty() {
@@ -185,57 +214,34 @@ impl<M: StateMachine> CoordinatorTask<M> {
         is_written
     }
 
-    /// Appends the records of a step, and waits until the high watermark has passed them. One batch holds all of them,
-    /// unless it would be too large.
-    async fn write(&self, step: &Step<M::Record>) -> Result<(), Error> {
-        let mut pending = Vec::new();
-        let mut records = step.records.iter().peekable();
-        while records.peek().is_some() {
-            let mut set = RecordSetBuilder::with_capacity(&self.limits, step.records.len(), 256);
-            while set.bytes() + BATCH_HEADER_BYTES < BATCH_BYTES
-                && let Some(record) = records.next()
-            {
-                let (key, value) = M::encode(record);
-                set.push(step.wall, Encoding::Unknown, Some(&key), value.as_deref(), std::iter::empty())
-                    .map_err(|error| Error::Internal(format!("a coordinator's record is too large: {error}")))?;
-            }
-            let set = set.finish();
-            let bytes = set.bytes() + BATCH_HEADER_BYTES;
-            let slot = self.partition.reserve(bytes, &self.context.in_flight)?;
-            pending.push(slot.send(Payload::Records { set, producer: None }, bytes, Acks::All));
+    /// Appends the records of a step, and waits until the high watermark has passed them. They are one append, so the
+    /// partition cannot refuse a record and take a later one.
+    async fn write(&mut self, step: &Step<M::Record>) -> Result<(), Error> {
+        if step.records.is_empty() {
+            return Ok(());
         }
-        for (place, append) in pending.into_iter().enumerate() {
-            // A refused batch does not undo the ones before it.
-            append
-                .wait(APPEND_TIMEOUT)
-                .await
-                .map_err(|error| if place > 0 { Error::WriteOutcomeUnknown } else { error })?;
-        }
+
+        let batches = batches::encode::<M>(step, &self.limits)?;
+        let bytes = batches.iter().map(RecordBatch::len).sum();
+        // One step is written at a time. Within the node's limit, clients could make the machine lose its state.
+        let memory = Admission::new("the records of a coordinator", bytes);
+        let append = self.partition.reserve(bytes, &memory)?.send_unchecked(batches, bytes);
+        let receipt = append.wait(APPEND_TIMEOUT).await?;
+        self.machine.note_written(&step.records, receipt.base_offset);
         Ok(())
     }
 
     /// Reads the state from the log.
     async fn load(&mut self) -> Result<(), Error> {
+        self.effects = JoinSet::new();
         let end = self.settled_end().await?;
-        let from = vec![(Log::Local(Arc::clone(&self.partition)), StartPosition::Earliest)];
-        let context = Arc::clone(&self.context);
-        let mut log = Subscription::new(context, from, OffsetReset::Earliest, ReadBound::HighWatermark).await?;
-        let mut machine = M::default();
-        let limits = FetchLimits { max_bytes: 4 << 20, min_bytes: 0, max_wait: Duration::ZERO, max_offsets: None };
-        while let Some(fetched) = log.next(limits).await?.pop() {
-            for batch in StoredBatches::new(fetched.batches.clone()) {
-                let batch = batch?;
-                for record in &batch.records()? {
-                    let record = record?;
-                    let unreadable =
-                        |error| Error::Internal(format!("the record at offset {}: {error}", record.offset));
-                    machine.replay(&batch.header, &record).map_err(unreadable)?;
-                }
-            }
-            if fetched.next_offset >= end {
-                break;
-            }
-        }
+        let mut machine = M::leading(self.partition.id().partition, self.partition.epoch());
+        machine.note_producers(self.partition.with_log(|log| log.producers().epochs()).await?);
+
+        let last_stable = self.partition.offsets().last_stable;
+        self.replay(&mut machine, self.partition.reader().log_start()..last_stable, ReadBound::LastStable).await?;
+        self.replay(&mut machine, last_stable..end, ReadBound::HighWatermark).await?;
+
         let mut step = self.begin_step();
         self.image = Arc::clone(&self.metadata.borrow_and_update().image);
         machine.begin(Arc::clone(&self.image), &mut step);
@@ -243,8 +249,29 @@ impl<M: StateMachine> CoordinatorTask<M> {
         self.write(&step).await
     }
 
+    /// Applies the batches at `offsets`, which end at `bound`.
+    async fn replay(&self, machine: &mut M, mut offsets: Range<Offset>, bound: ReadBound) -> Result<(), Error> {
+        let from = vec![(Log::Local(Arc::clone(&self.partition)), StartPosition::Offset(offsets.start.get()))];
+        let mut log = Subscription::new(Arc::clone(&self.context), from, OffsetReset::Earliest, bound).await?;
+        let limits = FetchLimits { max_bytes: 4 << 20, min_bytes: 0, max_wait: Duration::ZERO, max_offsets: None };
+
+        while !offsets.is_empty()
+            && let Some(fetched) = log.next(limits).await?.pop()
+        {
+            for batch in StoredBatches::new(fetched.batches.clone()) {
+                batches::replay(machine, &batch?, matches!(bound, ReadBound::LastStable))?;
+            }
+            offsets.start = fetched.next_offset;
+        }
+        Ok(())
+    }
+
     /// Waits until all records of the log can be read, and returns its end. This task is the only writer.
-    async fn settled_end(&self) -> Result<tidegate_types::Offset, Error> {
+    async fn settled_end(&self) -> Result<Offset, Error> {
+        // An append of an earlier machine may still be queued. A lookup waits behind it, and a job behind its write.
+        self.partition.find_duplicate(Vec::new()).await?;
+        self.partition.with_log(|_| ()).await?;
+
         let mut offsets = self.partition.watch();
         loop {
             let now = *offsets.borrow_and_update();

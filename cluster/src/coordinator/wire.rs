@@ -35,6 +35,10 @@ impl Writer {
         self.0.extend_from_slice(&value.to_be_bytes());
     }
 
+    pub(crate) fn i16(&mut self, value: i16) {
+        self.0.extend_from_slice(&value.to_be_bytes());
+    }
+
     pub(crate) fn i32(&mut self, value: i32) {
         self.0.extend_from_slice(&value.to_be_bytes());
     }
@@ -62,6 +66,10 @@ impl Writer {
     /// The number of elements of an array, which follow.
     pub(crate) fn array(&mut self, length: usize) {
         self.unsigned(length + 1);
+    }
+
+    pub(crate) fn null_array(&mut self) {
+        self.unsigned(0);
     }
 
     /// The tagged fields at the end of a structure, in the order of their tags.

@@ -1,12 +1,14 @@
 //! The errors of this crate: one enum, with a variant for each outcome that a caller may want to tell apart.
 
 mod groups;
+mod transactions;
 
 use std::sync::Arc;
 
 use tidegate_types::{BatchError, ErrorCode, NodeId, Offset, PartitionIndex, TopicName};
 
 pub use self::groups::{CommitError, MemberError};
+pub use self::transactions::{AbortReason, TransactionError};
 use crate::security::{AccessError, CredentialFault};
 
 /// The cursor was changed, or belongs to another reader.
@@ -207,6 +209,9 @@ pub enum Error {
     /// The offsets of a consumer group were not changed.
     #[error(transparent)]
     Commit(#[from] CommitError),
+    /// A transaction or a condition was refused.
+    #[error(transparent)]
+    Transaction(#[from] TransactionError),
     /// The cursor of a member cannot be used.
     #[error(transparent)]
     Cursor(#[from] InvalidCursor),
@@ -292,6 +297,7 @@ impl Error {
             Self::Commit(CommitError::GroupNotEmpty { .. } | CommitError::TopicInUse(_)) => ErrorCode::GroupNotEmpty,
             Self::Commit(CommitError::OffsetChanged { .. }) => ErrorCode::OffsetChanged,
             Self::Commit(CommitError::NotAssigned { .. }) => ErrorCode::PartitionNotAssigned,
+            Self::Transaction(error) => error.code(),
             Self::Cursor(_) => ErrorCode::InvalidCursor,
             Self::Access(error) => error.code(),
             Self::Quorum(_) => ErrorCode::MetadataUnavailable,

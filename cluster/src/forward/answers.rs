@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use tidegate_storage::Isolation;
 use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, RecordBatch, StoredBatches, Timestamp};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
@@ -12,12 +13,12 @@ use super::log_state::LogState;
 use super::messages::{AppendHead, Generation, PartitionCall, PartitionRef, Search, WRITE_WAIT, encode, reply};
 use super::remote_error::RemoteError;
 use crate::admission::Admission;
-use crate::append::{AppendReceipt, Payload};
+use crate::append::{AppendReceipt, Marker, MarkerReceipt, Payload};
 use crate::error::Error;
 use crate::metadata::image::VersionedImage;
 use crate::partition::{Partition, PartitionOffsets};
 use crate::replica_manager::PartitionRegistry;
-use crate::stored::blocking;
+use crate::stored::{ReadRange, blocking};
 
 /// How long a watch waits for a change.
 pub(super) const WATCH_WAIT: Duration = Duration::from_secs(5);
@@ -43,14 +44,20 @@ impl OwnPartitions {
             PartitionCall::Watch { of, generation, log_start, high_watermark } => {
                 reply(self.watch(&of, generation, log_start, high_watermark).await)
             }
-            PartitionCall::Read { of, generation, from, to, max_bytes } => {
-                match self.read(&of, generation, from, to, max_bytes).await {
+            PartitionCall::Read { of, generation, from, to, max_bytes, markers_end } => {
+                let isolation = if markers_end.is_some() { Isolation::Committed } else { Isolation::Uncommitted };
+                let range = ReadRange { from, to, max_bytes: max_bytes.min(READ_BYTES_MAX), isolation };
+                match self.read(&of, generation, range, markers_end).await {
                     Ok(Some((batches, next))) => encode(&Ok::<_, RemoteError>(Some(next)), &[batches]),
                     other => reply(other.map(|_| None::<Offset>)),
                 }
             }
             PartitionCall::Search { of, search: wanted, end } => {
                 reply(async { search(&*self.get(&of)?, wanted, end).await }.await)
+            }
+            PartitionCall::Tail { of, count, end } => reply(async { tail(&*self.get(&of)?, count, end).await }.await),
+            PartitionCall::EndTransaction { of, marker, visible_at } => {
+                reply(self.end_transaction(&of, marker, visible_at).await)
             }
             PartitionCall::Append { of, appends, .. } => reply(self.append(&of, &appends, batches, wait).await),
             PartitionCall::Lookup { of, stamps } => reply(async { self.get(&of)?.find_duplicate(stamps).await }.await),
@@ -102,41 +109,44 @@ impl OwnPartitions {
         &self,
         of: &PartitionRef,
         generation: Generation,
-        from: Offset,
-        to: Offset,
-        max_bytes: usize,
+        range: ReadRange,
+        markers_end: Option<Offset>,
     ) -> Result<Option<(Bytes, Offset)>, Error> {
-        let max_bytes = max_bytes.min(READ_BYTES_MAX);
         let Ok(partition) = self.get(of) else {
             return self
-                .read_replica(of, generation.epoch, from, to, max_bytes)
+                .read_replica(of, generation.epoch, range, markers_end)
                 .await
                 .map(Some)
                 .ok_or(Error::LeaderUnavailable);
         };
-        let to = to.min(partition.offsets().high_watermark);
-        let found = partition.read(from, to, max_bytes, &self.in_flight).await;
+        let offsets = partition.offsets();
+        let to = range.to.min(if markers_end.is_some() { offsets.last_stable } else { offsets.high_watermark });
+        let found = partition.read(ReadRange { to, ..range }, &self.in_flight).await;
         let found = found.map(|found| found.map(|found| (found.batches, found.next)));
         if is_of(&self.get(of)?.offsets(), generation) { found } else { Err(Error::LeaderUnavailable) }
     }
 
     /// Reads from this node's replica, if that has the records. The leader of `epoch` has reported a high watermark of
-    /// at least `to`.
+    /// at least `range.to`. A replica that ends before `markers_end` may lack the abort of records that it has.
     pub(super) async fn read_replica(
         &self,
         of: &PartitionRef,
         epoch: LeaderEpoch,
-        from: Offset,
-        to: Offset,
-        max_bytes: usize,
+        range: ReadRange,
+        markers_end: Option<Offset>,
     ) -> Option<(Bytes, Offset)> {
+        let to = markers_end.unwrap_or(range.to);
         let replica = self
             .registry
             .replica(of.id, of.partition)
             .filter(|replica| replica.offsets().has_records(epoch, to) && !replica.may_have_deleted_values())?;
-        let found = replica.read::<Bytes>(from, to, max_bytes, &self.in_flight).await.ok()??;
+        let found = replica.read::<Bytes>(range, &self.in_flight).await.ok()??;
         let found = replica.offsets().has_records(epoch, to).then_some(found)?;
         if replica.offsets().role.refusal().is_some() {
+            // A running truncation may have opened a transaction again. Only the leader can say that a range is empty.
+            if found.next == range.from && replica.reader().has_transactions() {
+                return None;
+            }
             metrics::counter!("tidegate_follower_read_bytes_total").increment(found.batches.len() as u64);
         }
         Some((found.batches, found.next))
@@ -170,6 +180,7 @@ impl OwnPartitions {
             match partition.reserve(bytes, &self.in_flight) {
                 Ok(mut slot) => {
                     slot.known_partitions = head.known_partitions;
+                    slot.expected_offset = head.expected_offset;
                     pending.push(slot.send(Payload::Batches(batches), bytes, head.acks));
                 }
                 Err(error) => {
@@ -186,6 +197,16 @@ impl OwnPartitions {
         }
         refusal.into_iter().for_each(|refusal| results.resize(heads.len(), Err(refusal)));
         Ok(results)
+    }
+
+    pub(super) async fn end_transaction(
+        &self,
+        of: &PartitionRef,
+        marker: Marker,
+        visible_at: Option<Offset>,
+    ) -> Result<MarkerReceipt, Error> {
+        let partition = self.get(of)?;
+        timeout(WRITE_WAIT, partition.end_transaction(marker, visible_at)).await.unwrap_or(Err(Error::WriteTimeout))
     }
 
     async fn find_key(
@@ -232,4 +253,10 @@ pub(super) async fn search(
         Search::MaxTimestamp => reader.find_max_timestamp(end),
     };
     blocking(find).await
+}
+
+/// The offset from which a log has `count` records below `end`.
+pub(super) async fn tail(partition: &Partition, count: u64, end: Offset) -> Result<Offset, Error> {
+    let reader = partition.reader().clone();
+    blocking(move || reader.tail(count, end)).await
 }

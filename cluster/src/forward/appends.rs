@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tidegate_types::producer_id::sequences_behind;
-use tidegate_types::{Limits, NodeId, ProducerStamp, RecordBatch};
+use tidegate_types::{Limits, NodeId, Offset, ProducerStamp, RecordBatch};
 use tokio::time::{Instant, timeout_at};
 
 use super::leaders::{LEADER_WAIT, Leaders, Retry};
@@ -92,6 +92,7 @@ pub(crate) struct Forward {
     /// When the append is not sent any more.
     deadline: Instant,
     known_partitions: Option<u32>,
+    expected_offset: Option<Offset>,
 }
 
 /// The room for one append: in a partition of this node, or in a queue.
@@ -140,6 +141,15 @@ impl Attempts {
 }
 
 impl Slot {
+    /// Sets the [condition](crate::append::Append::expected_offset) of the append.
+    pub(crate) fn expecting(mut self, expected_offset: Option<Offset>) -> Self {
+        match &mut self {
+            Self::Local(slot) => slot.expected_offset = expected_offset,
+            Self::Queued(forward, _) => forward.expected_offset = expected_offset,
+        }
+        self
+    }
+
     /// As [`AppendSlot::send`].
     pub(crate) fn send(self, payload: Payload, bytes: usize, acks: Acks) -> PendingAppend {
         match self {
@@ -181,6 +191,7 @@ impl Forward {
             batches: batches.len(),
             are_copies,
             known_partitions: self.known_partitions,
+            expected_offset: self.expected_offset,
         };
         let batches = batches.into_iter().map(RecordBatch::into_bytes).collect();
         let mut queues = self.queues.queues.lock();
@@ -208,8 +219,8 @@ impl Forward {
 }
 
 impl Redirect for Forward {
-    fn forward(self: Box<Self>, payload: Payload, bytes: usize, reply: AppendReply) {
-        self.queue(payload, bytes, reply);
+    fn forward(self: Box<Self>, payload: Payload, bytes: usize, expected_offset: Option<Offset>, reply: AppendReply) {
+        Self { expected_offset, ..*self }.queue(payload, bytes, reply);
     }
 }
 
@@ -267,6 +278,7 @@ impl AppendQueues {
             end,
             deadline: end - DEADLINE_MARGIN.min(timeout / 10),
             known_partitions,
+            expected_offset: None,
         }
     }
 

@@ -17,6 +17,7 @@ use super::answers::OwnPartitions;
 use super::messages::{Envelope, PartitionCall, PartitionRef, WRITE_WAIT, decode, encode};
 use super::remote_error::RemoteError;
 use crate::admission::Admission;
+use crate::append::{Marker, MarkerReceipt};
 use crate::error::Error;
 use crate::metadata::image::{MetadataImage, NodeState, PartitionState, Topic, VersionedImage};
 use crate::partition::HAND_OVER_MAX;
@@ -76,7 +77,7 @@ impl Retry {
     }
 
     /// Waits for a pause that grows, or until the metadata changes.
-    pub(super) async fn pause(&mut self, leaders: &Leaders) {
+    pub(crate) async fn pause(&mut self, leaders: &Leaders) {
         let mut metadata = leaders.metadata.clone();
         metadata.mark_unchanged();
         tokio::select! {
@@ -199,6 +200,27 @@ impl Leaders {
                 Some(error) => return Err(error),
             }
         }
+    }
+
+    /// Makes one attempt to end a transaction in a partition, and waits until that is acknowledged. Returns whether the
+    /// last stable offset has reached `visible_at`.
+    ///
+    /// # Errors
+    /// As [`Leaders::call`]. The call can be repeated after each error.
+    pub(crate) async fn end_transaction(
+        &self,
+        of: &PartitionRef,
+        marker: Marker,
+        visible_at: Option<Offset>,
+    ) -> Result<MarkerReceipt, Error> {
+        let leader = self.of(of)?;
+        if self.is_me(leader.node) {
+            return self.own.end_transaction(of, marker, visible_at).await;
+        }
+
+        let call = PartitionCall::EndTransaction { of: of.clone(), marker, visible_at };
+        let (receipt, _) = self.call_node(of, leader, Kind::Partition, &call).await?;
+        Ok(receipt)
     }
 
     /// One attempt of [`Leaders::call`], with batches in both directions.

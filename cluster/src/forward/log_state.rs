@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition};
 
 use super::messages::Generation;
@@ -33,9 +33,16 @@ impl Seen {
 
 /// One log at one moment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub(crate) struct LogState {
     pub(crate) log_start: Offset,
     pub(crate) high_watermark: Offset,
+    /// Committed records can be read below this offset.
+    #[serde(default = "unlimited")]
+    pub(crate) last_stable: Offset,
+    /// From this offset up to `last_stable`, the log has only markers and aborted records.
+    #[serde(default = "unlimited")]
+    pub(crate) records_end: Offset,
     /// Whether records above the high watermark may have been acknowledged by an earlier leader.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_end_unknown: bool,
@@ -45,6 +52,25 @@ pub(crate) struct LogState {
     pub(super) repairs: u32,
     /// The first offset of each epoch that has begun, the leader's own included.
     pub(crate) epochs: Vec<(LeaderEpoch, Offset)>,
+}
+
+fn unlimited() -> Offset {
+    Offset::MAX
+}
+
+impl Serialize for LogState {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Self::serialize(self, serializer)
+    }
+}
+
+/// A node before cluster version 7 names neither `last_stable` nor `records_end`. Both are then the high watermark.
+impl<'de> Deserialize<'de> for LogState {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let state = Self::deserialize(deserializer)?;
+        let last_stable = state.last_stable.min(state.high_watermark);
+        Ok(Self { last_stable, records_end: state.records_end.min(last_stable), ..state })
+    }
 }
 
 impl LogState {
@@ -59,6 +85,8 @@ impl LogState {
         Self {
             log_start,
             high_watermark: offsets.high_watermark,
+            last_stable: offsets.last_stable,
+            records_end: offsets.records_end,
             is_end_unknown: offsets.known_end().is_none(),
             log_end: offsets.log_end,
             epoch,
@@ -74,6 +102,8 @@ impl LogState {
         Self {
             log_start: zero,
             high_watermark: zero,
+            last_stable: zero,
+            records_end: zero,
             is_end_unknown: false,
             log_end: zero,
             epoch,
@@ -99,9 +129,9 @@ impl LogState {
         next.min(later.map_or(self.log_end, |(_, first)| *first))
     }
 
-    /// The number of records from `next` on. Deleted records do not count.
+    /// The number of offsets from `next` to the last record that can be read. Deleted records do not count.
     pub(crate) fn unread(&self, next: Offset) -> u64 {
-        self.high_watermark.since(next.max(self.log_start))
+        self.records_end.since(next.max(self.log_start))
     }
 
     /// The state that a reader has after it has heard of both; `None` if records that could be read are lost.
@@ -174,6 +204,8 @@ mod tests {
         LogState {
             log_start,
             high_watermark: offset(end),
+            last_stable: offset(end),
+            records_end: offset(end),
             is_end_unknown: false,
             log_end: offset(end),
             epoch,
@@ -181,6 +213,17 @@ mod tests {
             repairs: 0,
             epochs,
         }
+    }
+
+    /// A description without the fields of transactions comes from an older node, and all its records are stable.
+    #[test]
+    fn older_nodes_are_understood() {
+        let state = LogState { last_stable: Offset::new(7).unwrap(), records_end: Offset::ZERO, ..log(0, 10, &[0]) };
+        let mut sent = serde_json::to_value(&state).unwrap();
+        assert_eq!(serde_json::from_value::<LogState>(sent.clone()).unwrap(), state);
+
+        sent.as_object_mut().unwrap().retain(|name, _| name != "last_stable" && name != "records_end");
+        assert_eq!(serde_json::from_value::<LogState>(sent).unwrap(), log(0, 10, &[0]));
     }
 
     /// The log ends at offset 10, in epoch 3.

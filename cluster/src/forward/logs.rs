@@ -1,7 +1,6 @@
 //! Describes and opens the logs of partitions, wherever they are led.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,10 +10,10 @@ use tidegate_types::{LeaderEpoch, NodeId, Offset, Timestamp, TopicPartition};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use super::answers::search;
+use super::answers::{search, tail};
 use super::leaders::{LeaderAndEpoch, Leaders, Retry, state_in};
 use super::log_state::{LogState, LogStates, Seen};
-use super::messages::{Generation, PartitionCall, PartitionRef, Search};
+use super::messages::{Generation, PartitionCall, PartitionRef, Search, markers_end};
 use super::remote_error::RemoteError;
 use super::routed_log::{RoutedLog, RoutedLogs};
 use crate::error::Error;
@@ -23,7 +22,7 @@ use crate::metadata::image::MetadataImage;
 use crate::metadata::quorum::MetadataQuorum;
 use crate::partition::{Found, Partition, PartitionOffsets};
 use crate::peer::message::Kind;
-use crate::stored::Batches;
+use crate::stored::{Batches, ReadRange};
 
 /// How long a read waits for the controller to confirm a leader.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
@@ -312,22 +311,31 @@ impl Log {
     /// As [`Partition::read`]. Records that are damaged on the leader come from a follower.
     pub(crate) async fn read<T: Batches>(
         &self,
-        from: Offset,
-        to: Offset,
-        max_bytes: usize,
+        range: ReadRange,
         leaders: &Leaders,
     ) -> Result<Option<Found<T>>, Error> {
         let found = match self {
-            Self::Local(partition) => match partition.read(from, to, max_bytes, &leaders.own.in_flight).await {
+            Self::Local(partition) => match partition.read(range, &leaders.own.in_flight).await {
                 Err(error) if error.is_damage() => {
-                    Some(Box::pin(read_elsewhere(partition, from..to, max_bytes, leaders)).await.ok_or(error)?)
+                    Some(Box::pin(read_elsewhere(partition, range, leaders)).await.ok_or(error)?)
                 }
                 found => return found,
             },
-            Self::Routed(log) => Box::pin(log.read(from, to, max_bytes)).await?,
+            Self::Routed(log) => Box::pin(log.read(range)).await?,
         };
         let Some((batches, next)) = found else { return Ok(None) };
         Ok(Some(Found { batches: T::of_memory(batches).ok_or(Error::LeaderUnavailable)?, next, is_verified: false }))
+    }
+
+    /// The offset from which the log has `count` records below `end`. Markers and aborted records do not count.
+    pub(crate) async fn tail(&self, count: u64, end: Offset) -> Result<Offset, Error> {
+        let latest_possible = end.saturating_sub(count);
+        let found = match self {
+            _ if count == 0 || latest_possible <= self.log_start() => latest_possible,
+            Self::Local(partition) => tail(partition, count, end).await?,
+            Self::Routed(log) => Box::pin(log.tail(count, end)).await?,
+        };
+        Ok(found.max(self.log_start()))
     }
 
     /// Finds a record below `end`.
@@ -340,15 +348,11 @@ impl Log {
 }
 
 /// Reads the records of a damaged log from a follower.
-async fn read_elsewhere(
-    partition: &Partition,
-    range: Range<Offset>,
-    max_bytes: usize,
-    leaders: &Leaders,
-) -> Option<(Bytes, Offset)> {
+async fn read_elsewhere(partition: &Partition, range: ReadRange, leaders: &Leaders) -> Option<(Bytes, Offset)> {
     let of = leaders.find(partition.id()).ok()?;
     let generation = Generation { epoch: partition.epoch(), repairs: partition.offsets().repairs };
-    let call = PartitionCall::Read { of: of.clone(), generation, from: range.start, to: range.end, max_bytes };
+    let call =
+        PartitionCall::read(of.clone(), generation, range, markers_end(range, partition.offsets().high_watermark));
 
     let (batches, next) = leaders.read_from_followers(&of, &call).await?;
     let permit = leaders.own.in_flight.admit(batches.len()).ok()?;

@@ -11,13 +11,15 @@ use std::time::Duration;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use tidegate_storage::Isolation;
 use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
 
 use super::remote_error::RemoteError;
-use crate::append::{Acks, BatchStamps};
+use crate::append::{Acks, BatchStamps, Marker};
 use crate::error::Error;
 use crate::metadata::image::Topic;
 use crate::peer::message::json;
+use crate::stored::ReadRange;
 
 /// How long a leader may take for a call without a timeout.
 pub(super) const WRITE_WAIT: Duration = Duration::from_secs(30);
@@ -30,7 +32,7 @@ pub(super) struct Envelope<C> {
 }
 
 /// A partition. The id tells a topic from a later one with the same name.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct PartitionRef {
     pub(crate) topic: TopicName,
     pub(crate) id: TopicId,
@@ -73,11 +75,25 @@ impl From<Generation> for (LeaderEpoch, u32) {
 pub(crate) enum PartitionCall {
     /// Returns the state of each log, or its error.
     Describe { partitions: Vec<PartitionRef> },
-    /// Returns the state of a log when it is ahead of these values, or after some seconds.
+    /// Returns the state of a log when it is ahead of these values, or after some seconds. The last stable offset moves
+    /// only together with them.
     Watch { of: PartitionRef, generation: Generation, log_start: Offset, high_watermark: Offset },
     /// Returns stored batches and the offset after them, or `null` if `from` has been deleted. A follower that has the
     /// records answers too.
-    Read { of: PartitionRef, generation: Generation, from: Offset, to: Offset, max_bytes: usize },
+    Read {
+        of: PartitionRef,
+        generation: Generation,
+        from: Offset,
+        to: Offset,
+        max_bytes: usize,
+        /// Asks for committed records. Their markers are below this offset. Nodes before cluster version 7 ignore it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        markers_end: Option<Offset>,
+    },
+    /// Returns the offset from which the log has `count` records below `end`. Since cluster version 7.
+    Tail { of: PartitionRef, count: u64, end: Offset },
+    /// Ends a transaction, and returns the receipt of the marker. Since cluster version 7.
+    EndTransaction { of: PartitionRef, marker: Marker, visible_at: Option<Offset> },
     /// Returns the offset and the timestamp of a record below `end`, or `null`.
     Search { of: PartitionRef, search: Search, end: Offset },
     /// Queues appends in their order, and returns the receipt or the error of each. Their batches follow the JSON.
@@ -99,10 +115,25 @@ pub(crate) enum PartitionCall {
     CompactedEnd { of: PartitionRef },
 }
 
+/// The end of the log that a replica needs for a read of committed records; `None` for other reads. `high_watermark`
+/// must be at least as recent as the range.
+pub(super) fn markers_end(range: ReadRange, high_watermark: Offset) -> Option<Offset> {
+    (range.isolation == Isolation::Committed).then_some(high_watermark)
+}
+
 impl PartitionCall {
+    pub(super) fn read(
+        of: PartitionRef,
+        generation: Generation,
+        range: ReadRange,
+        markers_end: Option<Offset>,
+    ) -> Self {
+        Self::Read { of, generation, from: range.from, to: range.to, max_bytes: range.max_bytes, markers_end }
+    }
+
     /// Whether the call changes a log.
     pub(super) fn is_change(&self) -> bool {
-        matches!(self, Self::Append { .. } | Self::Trim { .. })
+        matches!(self, Self::Append { .. } | Self::Trim { .. } | Self::EndTransaction { .. })
     }
 
     /// The longest time that the leader takes.
@@ -134,6 +165,9 @@ pub(crate) struct AppendHead {
     /// As [`crate::append::Append::known_partitions`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) known_partitions: Option<u32>,
+    /// As [`crate::append::Append::expected_offset`]. Since cluster version 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) expected_offset: Option<Offset>,
 }
 
 pub(super) fn encode(value: &impl Serialize, batches: &[Bytes]) -> Bytes {
@@ -165,6 +199,8 @@ mod tests {
     #[test]
     fn calls_keep_their_bytes() {
         let of = r#""of":{"topic":"t","id":"00000000-0000-0000-0000-000000000001","partition":2}"#;
+        let marker = r#"{"producer":{"id":1,"epoch":2},"first_offset":null,"outcome":"commit","coordinator_epoch":3}"#;
+        let conditional = r#"{"acks":"all","batches":1,"are_copies":false,"expected_offset":3}"#;
         for call in [
             r#"{"describe":{"partitions":[]}}"#.to_owned(),
             format!(r#"{{"watch":{{{of},"generation":[3,0],"log_start":0,"high_watermark":7}}}}"#),
@@ -178,6 +214,10 @@ mod tests {
             ),
             format!(r#"{{"find_key":{{{of},"partitions":[2,4],"partition_count":6,"ids":[1]}}}}"#),
             format!(r#"{{"trim":{{{of},"before":5}}}}"#),
+            format!(r#"{{"read":{{{of},"generation":[3,0],"from":5,"to":7,"max_bytes":1,"markers_end":9}}}}"#),
+            format!(r#"{{"tail":{{{of},"count":2,"end":7}}}}"#),
+            format!(r#"{{"end_transaction":{{{of},"marker":{marker},"visible_at":7}}}}"#),
+            format!(r#"{{"append":{{{of},"appends":[{conditional}]}}}}"#),
         ] {
             let text = format!(r#"{{"version":8,"call":{call}}}"#);
             let message =

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use tidegate_types::{ErrorCode, Offset};
 
-use crate::error::{CommitError, Error, MemberError, RangeReason};
+use crate::error::{CommitError, Error, MemberError, RangeReason, TransactionError};
 
 /// The errors whose fields a client sees, and all others by their code.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,6 +38,7 @@ pub(super) enum RemoteError {
     },
     Member(MemberError),
     Commit(CommitError),
+    Transaction(TransactionError),
     Other {
         code: String,
         detail: String,
@@ -65,6 +66,7 @@ impl From<Error> for RemoteError {
             Error::NotEnoughReplicas { in_sync, needed } => Self::NotEnoughReplicas { in_sync, needed },
             Error::Member(error) => Self::Member(error),
             Error::Commit(error) => Self::Commit(error),
+            Error::Transaction(error) => Self::Transaction(error),
             other => Self::Other { code: other.code().as_str().to_owned(), detail: other.to_string() },
         }
     }
@@ -88,6 +90,7 @@ impl From<RemoteError> for Error {
             RemoteError::NotEnoughReplicas { in_sync, needed } => Self::NotEnoughReplicas { in_sync, needed },
             RemoteError::Member(error) => Self::Member(error),
             RemoteError::Commit(error) => Self::Commit(error),
+            RemoteError::Transaction(error) => Self::Transaction(error),
             RemoteError::Other { code, detail } => {
                 let code = ErrorCode::ALL.iter().copied().find(|known| known.as_str() == code);
                 Self::OnLeader { code: code.unwrap_or(ErrorCode::Internal), detail }

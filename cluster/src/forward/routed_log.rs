@@ -14,11 +14,11 @@ use tokio::sync::watch;
 
 use super::leaders::{Leaders, Retry, state_in};
 use super::log_state::LogState;
-use super::messages::{Generation, PartitionCall, PartitionRef, Search};
+use super::messages::{Generation, PartitionCall, PartitionRef, Search, markers_end};
 use crate::error::Error;
 use crate::metadata::image::MetadataImage;
 use crate::partition::{Partition, PartitionOffsets, RoleChange};
-use crate::stored::Batches as _;
+use crate::stored::{Batches as _, ReadRange};
 
 /// The time between two looks at a log that its leader cannot open.
 const CLOSED_PAUSE: Duration = Duration::from_secs(1);
@@ -133,7 +133,7 @@ impl RoutedLog {
     /// An estimate of the bytes from `next` to the end, by the mean size of a record. It is never 0.
     pub(super) fn bytes_from(&self, next: Offset) -> u64 {
         let state = self.state();
-        let share = u128::from(state.size_bytes) * u128::from(state.unread(next))
+        let share = u128::from(state.size_bytes) * u128::from(state.high_watermark.since(next.max(state.log_start)))
             / u128::from(state.log_end.since(state.log_start).max(1));
         u64::try_from(share).unwrap_or(state.size_bytes).max(1)
     }
@@ -150,26 +150,22 @@ impl RoutedLog {
 
     /// Reads from this node's replica if that has the records, else from a follower in this node's rack, else from the
     /// leader.
-    pub(super) async fn read(
-        &self,
-        from: Offset,
-        to: Offset,
-        max_bytes: usize,
-    ) -> Result<Option<(Bytes, Offset)>, Error> {
+    pub(super) async fn read(&self, range: ReadRange) -> Result<Option<(Bytes, Offset)>, Error> {
+        let ReadRange { from, max_bytes, .. } = range;
+        let markers_end = markers_end(range, self.state().high_watermark);
         let in_flight = &self.leaders.own.in_flight;
         let mut retry = Retry::new();
         if from < self.state().log_start {
             return Ok(None);
         }
-        if let Some(found) = self.leaders.own.read_replica(&self.of, self.state().epoch, from, to, max_bytes).await {
+        if let Some(found) = self.leaders.own.read_replica(&self.of, self.state().epoch, range, markers_end).await {
             return Ok(Some(found));
         }
         let mut permit =
             in_flight.admit(max_bytes.min(usize::try_from(self.bytes_from(from)).unwrap_or(usize::MAX)))?;
         let mut follower = self.follower_in_rack();
         while self.offsets.has_changed().is_ok() {
-            let call =
-                PartitionCall::Read { of: self.of.clone(), generation: self.state().generation(), from, to, max_bytes };
+            let call = PartitionCall::read(self.of.clone(), self.state().generation(), range, markers_end);
             let nearby = match follower.take() {
                 Some(node) => {
                     self.leaders.ask_follower::<Option<Offset>>(node, &call).await.filter(|(next, _)| next.is_some())
@@ -215,16 +211,25 @@ impl RoutedLog {
         image.replica_in(state, rack).filter(|node| Some(*node) != state.leader && !self.leaders.is_me(*node))
     }
 
+    pub(super) async fn tail(&self, count: u64, end: Offset) -> Result<Offset, Error> {
+        if !self.leaders.metadata.borrow().image.has_transactions() {
+            return Ok(end.saturating_sub(count));
+        }
+        self.leaders.call(&self.of, PartitionCall::Tail { of: self.of.clone(), count, end }, true).await
+    }
+
     pub(super) async fn search(&self, search: Search, end: Offset) -> Result<Option<(Offset, Timestamp)>, Error> {
         self.leaders.call(&self.of, PartitionCall::Search { of: self.of.clone(), search, end }, true).await
     }
 }
 
 fn offsets_of(state: &LogState) -> PartitionOffsets {
-    let LogState { high_watermark, log_end, epoch, repairs, .. } = *state;
+    let LogState { high_watermark, last_stable, records_end, log_end, epoch, repairs, .. } = *state;
     let role = RoleChange::Following { leader: None, epoch };
     PartitionOffsets {
         high_watermark,
+        last_stable,
+        records_end,
         log_end,
         synced_end: high_watermark,
         role,

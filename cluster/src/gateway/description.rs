@@ -63,6 +63,10 @@ pub struct PartitionDescription {
     pub earliest: Option<Offset>,
     /// The high watermark.
     pub latest: Option<Offset>,
+    /// No transaction is open below this offset.
+    pub last_stable: Option<Offset>,
+    /// The offset after the last plain or committed record below `last_stable`.
+    pub records_end: Option<Offset>,
     /// Bytes of its segments.
     pub size_bytes: Option<u64>,
     /// Whether the partition can be read and written.

@@ -9,6 +9,7 @@ mod read;
 mod security;
 mod stats;
 mod topics;
+mod transactions;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,6 +30,7 @@ pub use self::groups::admin::PartitionLag;
 pub use self::groups::lag::{GroupLag, GroupStats};
 pub use self::groups::member::{GroupMember, MemberPosition};
 pub use self::groups::reset::{OffsetChange, ResetTarget};
+pub use self::groups::transactional::GroupProgress;
 pub use self::groups::{GroupPoll, GroupStart};
 pub use self::produce::Produce;
 pub use self::produce::error::{PartialWrite, ProduceError};
@@ -43,12 +45,16 @@ pub use self::security::accounts::{NewToken, ReusableTicket};
 pub use self::security::usage::Usage;
 pub use self::stats::overview::{GroupOverview, NodeOverview, TopicOverview};
 pub use self::stats::{PartitionStats, TopicStats};
+pub use self::transactions::step::{StepError, StepPart, TransactionStep};
+pub use self::transactions::{BegunTransaction, CommittedTransaction, TransactionOptions};
 use crate::admission::Admission;
 use crate::broker::Broker;
 use crate::caller::Caller;
 use crate::error::{Error, Violation};
 use crate::forward::PartitionRef;
+use crate::metadata::command::CommandRejection;
 use crate::metadata::image::{Topic, VersionedImage};
+use crate::metadata::version;
 use crate::partition::Partition;
 use crate::pools::Pool;
 use crate::security::principal::Principal;
@@ -187,6 +193,15 @@ impl Gateway {
     pub fn show_health(&self) {
         self.broker.show_health();
         self.show_audit_outbox();
+    }
+
+    /// # Errors
+    /// [`Error::ClusterChangeRefused`] before the cluster version that has transactions and conditions.
+    fn check_has_transactions(&self) -> Result<(), Error> {
+        if self.metadata().image.has_transactions() {
+            return Ok(());
+        }
+        Err(Error::ClusterChangeRefused(CommandRejection::VersionTooLow { needed: version::TRANSACTIONS }.to_string()))
     }
 
     /// Checks that a topic with this name can be created, changed, deleted, written to and trimmed.

@@ -14,7 +14,7 @@ use super::member_state::Position;
 use super::membership::MemberEpoch;
 use super::offsets_by_topic::OffsetsByTopic;
 use super::state::{CommittedOffset, Group, GroupSubscription, Ownership, partitions};
-use crate::error::CommitError;
+use crate::error::{CommitError, Error, TransactionError};
 use crate::security::principal::Principal;
 
 /// The state of a group.
@@ -102,6 +102,23 @@ impl Group {
             _ => GroupState::Reconciling,
         }
     }
+
+    /// Checks that the member has the partitions, or has yet to give them up. Without one, the group must be empty.
+    pub(super) fn check_committer(
+        &self,
+        member: Option<&(MemberId, MemberEpoch)>,
+        commits: &[(TopicId, OffsetCommit)],
+    ) -> Result<(), CommitError> {
+        let Some((member, presented)) = member else {
+            let members = self.subscriptions.len();
+            return if members == 0 { Ok(()) } else { Err(CommitError::GroupNotEmpty { members }) };
+        };
+        self.check(member, *presented)?;
+
+        let foreign =
+            commits.iter().find(|(topic, commit)| self.owner(*topic, commit.partition.partition) != Some(member));
+        foreign.map_or(Ok(()), |(_, commit)| Err(CommitError::NotAssigned { partition: commit.partition.clone() }))
+    }
 }
 
 impl GroupCoordinator {
@@ -162,10 +179,11 @@ impl GroupCoordinator {
         new_topics.retain(|_, name| group.is_none_or(|group| group.offsets_in(name).next().is_none()));
 
         let given: HashSet<_> = commits.iter().map(|(_, commit)| &commit.partition).collect();
+        let is_pending = |at: &TopicPartition| group.is_some_and(|group| group.is_pending(&at.topic, at.partition));
         let mut left_out = Vec::new();
         for (topic_id, name) in new_topics {
             let Some(topic) = self.image.topic(name.as_str()).filter(|topic| topic.id == topic_id) else { continue };
-            for partition in topic.partition_names().filter(|partition| !given.contains(partition)) {
+            for partition in topic.partition_names().filter(|at| !given.contains(at) && !is_pending(at)) {
                 let start = OffsetCommit {
                     partition,
                     next_offset: Offset::ZERO,
@@ -183,28 +201,21 @@ impl GroupCoordinator {
     /// topics.
     ///
     /// # Errors
-    /// [`CommitError`], but not `GroupNotFound`.
+    /// [`CommitError`], but not `GroupNotFound`; [`TransactionError::Conflict`] for a condition on a pending offset.
     pub(crate) fn commit_offsets(
         &mut self,
         step: &mut Step,
         (id, member): (&GroupId, Option<&(MemberId, MemberEpoch)>),
         commits: &[(TopicId, OffsetCommit)],
-    ) -> Result<(), CommitError> {
+    ) -> Result<(), Error> {
         let wall = step.wall;
         // No member reads a topic during its restore.
         let is_restoring =
             |name: &TopicName| self.image.topic(name.as_str()).is_some_and(|topic| topic.history.is_restoring);
         let is_restore = commits.iter().all(|(_, commit)| is_restoring(&commit.partition.topic));
         self.change(id, step, |change| {
-            match member {
-                Some((member, presented)) => {
-                    change.check(member, *presented)?;
-                    check_owner(change.group, member, commits)?;
-                }
-                None if !is_restore && !change.group.subscriptions.is_empty() => {
-                    return Err(CommitError::GroupNotEmpty { members: change.group.subscriptions.len() });
-                }
-                None => {}
+            if member.is_some() || !is_restore {
+                change.group.check_committer(member, commits)?;
             }
             check_expected(change.group, commits)?;
             if change.group.epoch.is_none() {
@@ -237,9 +248,9 @@ impl GroupCoordinator {
             .filter(|(_, group)| group.subscriptions.is_empty() && group.changed_at.millis() <= latest);
         let old: Vec<_> = old.map(|(id, _)| id.clone()).collect();
         for group in old {
-            tracing::info!(%group, "the group had no members for the time of offsets.retention.minutes and is deleted");
-            // It exists and is empty.
-            let _ = self.delete_group(step, &group);
+            if self.delete_group(step, &group).is_ok() {
+                tracing::info!(%group, "the group had no members for offsets.retention.minutes and is deleted");
+            }
         }
 
         let image = Arc::clone(&self.image);
@@ -260,16 +271,14 @@ impl GroupCoordinator {
     /// Deletes a group's offsets in a topic that no member reads. The group need not have any.
     ///
     /// # Errors
-    /// [`CommitError::GroupNotFound`], [`CommitError::TopicInUse`].
-    pub(crate) fn delete_offsets(
-        &mut self,
-        step: &mut Step,
-        id: &GroupId,
-        topic: &TopicName,
-    ) -> Result<(), CommitError> {
-        let Some(group) = self.groups.get(id) else { return Err(CommitError::GroupNotFound(id.clone())) };
+    /// [`CommitError::GroupNotFound`], [`CommitError::TopicInUse`], [`TransactionError::Conflict`].
+    pub(crate) fn delete_offsets(&mut self, step: &mut Step, id: &GroupId, topic: &TopicName) -> Result<(), Error> {
+        let Some(group) = self.groups.get(id) else { return Err(CommitError::GroupNotFound(id.clone()).into()) };
         if self.image.topic(topic.as_str()).is_some_and(|topic| group.topics_in_use().contains(&topic.id)) {
-            return Err(CommitError::TopicInUse(topic.clone()));
+            return Err(CommitError::TopicInUse(topic.clone()).into());
+        }
+        if group.has_pending_in(topic) {
+            return Err(TransactionError::Conflict.into());
         }
 
         self.change(id, step, |change| {
@@ -288,12 +297,16 @@ impl GroupCoordinator {
     /// Deletes a group without members, with its offsets.
     ///
     /// # Errors
-    /// [`CommitError::GroupNotFound`], [`CommitError::GroupNotEmpty`].
-    pub(crate) fn delete_group(&mut self, step: &mut Step, id: &GroupId) -> Result<(), CommitError> {
-        let Some(group) = self.groups.get(id) else { return Err(CommitError::GroupNotFound(id.clone())) };
+    /// [`CommitError::GroupNotFound`], [`CommitError::GroupNotEmpty`], [`TransactionError::Conflict`].
+    pub(crate) fn delete_group(&mut self, step: &mut Step, id: &GroupId) -> Result<(), Error> {
+        let Some(group) = self.groups.get(id) else { return Err(CommitError::GroupNotFound(id.clone()).into()) };
         if !group.subscriptions.is_empty() {
-            return Err(CommitError::GroupNotEmpty { members: group.subscriptions.len() });
+            return Err(CommitError::GroupNotEmpty { members: group.subscriptions.len() }.into());
         }
+        if !group.pending.is_empty() {
+            return Err(TransactionError::Conflict.into());
+        }
+
         self.change(id, step, |change| {
             for topic in change.group.topics_with_offsets() {
                 change.delete_offsets(&topic, |_| true);
@@ -315,19 +328,16 @@ fn summary(id: &GroupId, group: &Group) -> GroupSummary {
     }
 }
 
-/// A member can also commit offsets of partitions that it has yet to give up.
-fn check_owner(group: &Group, member: &MemberId, commits: &[(TopicId, OffsetCommit)]) -> Result<(), CommitError> {
-    let foreign =
-        commits.iter().find(|(topic, commit)| group.owner(*topic, commit.partition.partition) != Some(member));
-    foreign.map_or(Ok(()), |(_, commit)| Err(CommitError::NotAssigned { partition: commit.partition.clone() }))
-}
-
-fn check_expected(group: &Group, commits: &[(TopicId, OffsetCommit)]) -> Result<(), CommitError> {
+fn check_expected(group: &Group, commits: &[(TopicId, OffsetCommit)]) -> Result<(), Error> {
     for (topic_id, OffsetCommit { partition: at, next_offset, expected, .. }) in commits {
+        if expected.is_some() && group.is_pending(&at.topic, at.partition) {
+            return Err(TransactionError::Conflict.into());
+        }
+
         let current = group.committed(&at.topic, *topic_id, at.partition).map(|offset| offset.next_offset);
         // A repeated request finds its own offset.
         if expected.is_some() && *expected != current && current != Some(*next_offset) {
-            return Err(CommitError::OffsetChanged { partition: at.clone(), current });
+            return Err(CommitError::OffsetChanged { partition: at.clone(), current }.into());
         }
     }
     Ok(())

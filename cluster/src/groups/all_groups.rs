@@ -11,15 +11,16 @@ use tokio::time::Instant;
 
 use super::cursor::CursorPosition;
 use super::holdings::Holdings;
-use super::log_record::GroupRecord;
+use super::log_record::{GroupRecord, LogEntry};
 use super::member_state::{MemberState, MemberTimeout, OwnedPartition, Position, ResumeAt};
 use super::membership::{GroupChange, MemberEpoch};
+use super::producers::Producers;
 use super::state::{Group, GroupSubscription, Ownership, has, partitions};
 use crate::error::MemberError;
 use crate::metadata::image::{MetadataImage, Topic};
 use crate::metadata::version;
 
-pub(super) type Step = crate::coordinator::Step<(GroupId, GroupRecord)>;
+pub(super) type Step = crate::coordinator::Step<LogEntry>;
 
 /// The groups, as if all records of the current [`Step`] were written.
 #[derive(Debug, Default)]
@@ -27,6 +28,7 @@ pub(crate) struct GroupCoordinator {
     pub(super) groups: BTreeMap<GroupId, Group>,
     sessions: HashMap<(GroupId, MemberId), MemberSession>,
     pub(super) holdings: Holdings,
+    pub(super) producers: Producers,
     pub(super) image: Arc<MetadataImage>,
     names: HashMap<TopicId, TopicName>,
     /// No session ends before this time.
@@ -185,9 +187,7 @@ impl GroupCoordinator {
                 None => change.join(member, subscription.clone(), &image)?,
             }
             for (start, topic) in starts {
-                if change.group.committed(topic, start.topic, start.partition).is_none() {
-                    change.commit(topic, *start, String::new(), wall);
-                }
+                change.begin_at(topic, *start, wall);
             }
             change.follow_members(&image, wall);
             Ok(())
@@ -228,7 +228,7 @@ impl GroupCoordinator {
         }
         let wall = step.wall;
         self.change(group, step, |change| {
-            change.check(member, presented)?;
+            change.group.check(member, presented)?;
             for (topic, position) in accepted {
                 change.acknowledge(&topic, position, resume_at, wall);
             }
@@ -352,25 +352,31 @@ impl GroupCoordinator {
             self.holdings.add(group.principal.as_ref(), group.bytes());
         }
 
-        if !records.is_empty() {
-            for record in &records {
-                group.note_time(record, step.wall);
-                if let GroupRecord::Subscription { member, value: None } = record {
-                    self.sessions.remove(&(id.clone(), member.clone()));
-                }
+        for record in &records {
+            group.note_time(record, step.wall);
+            if let GroupRecord::Subscription { member, value: None } = record {
+                self.sessions.remove(&(id.clone(), member.clone()));
             }
-            let moves_partitions = records.iter().any(|record| !matches!(record, GroupRecord::Offset { .. }));
-            for member in group.subscriptions.keys().filter(|member| moves_partitions && group.has_news(member)) {
-                if let Some(session) = self.sessions.get(&(id.clone(), member.clone())) {
-                    session.news.send_replace(());
-                }
-            }
-            step.records.extend(records.into_iter().map(|record| (id.clone(), record)));
         }
         if group.is_deleted() {
             self.groups.remove(id);
         }
+
+        if records.iter().any(|record| !matches!(record, GroupRecord::Offset { .. })) {
+            self.wake_members(id);
+        }
+        step.records.extend(records.into_iter().map(|record| LogEntry::Plain(id.clone(), record)));
         result
+    }
+
+    /// Wakes the members that have a partition to give up, or can get one.
+    pub(super) fn wake_members(&self, id: &GroupId) {
+        let Some(group) = self.groups.get(id) else { return };
+        for member in group.subscriptions.keys().filter(|member| group.has_news(member)) {
+            if let Some(session) = self.sessions.get(&(id.clone(), member.clone())) {
+                session.news.send_replace(());
+            }
+        }
     }
 
     fn member_state(
@@ -468,6 +474,6 @@ impl GroupCoordinator {
             GroupRecord::Ownership { member: member.clone(), value: Some(Ownership { is_idle, ..ownership.clone() }) };
         group.apply(&record);
         group.note_time(&record, step.wall);
-        step.records.push((id.clone(), record));
+        step.records.push(LogEntry::Plain(id.clone(), record));
     }
 }

@@ -61,7 +61,7 @@ impl GroupChange<'_> {
                         next_offset: Offset::ZERO,
                         leader_epoch: None,
                     };
-                    self.commit(&topic.name, start, String::new(), wall);
+                    self.begin_at(&topic.name, start, wall);
                 }
             }
         }

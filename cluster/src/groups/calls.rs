@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tidegate_types::{GroupId, MemberId, PartitionIndex, TopicId, TopicName, TopicPartition};
+use tidegate_types::{GroupId, MemberId, PartitionIndex, ProducerEpoch, TopicId, TopicName, TopicPartition};
 
 use super::admin::{GroupDescription, GroupSummary, OffsetCommit};
 use super::all_groups::{GroupCoordinator, Step};
@@ -14,6 +14,8 @@ use super::membership::MemberEpoch;
 use super::offsets_by_topic::OffsetsByTopic;
 use super::owners::Addition;
 use super::state::GroupSubscription;
+use super::transactions::TransactionalOffsets;
+use crate::append::Marker;
 use crate::error::{Error, MemberError};
 use crate::forward::LogStates;
 use crate::security::principal::Principal;
@@ -73,6 +75,17 @@ pub(crate) enum GroupCall {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         caller: Option<Principal>,
     },
+    /// Makes offsets pending, in the step of a transaction with this number. Since cluster version 7.
+    WriteOffsets {
+        group: GroupId,
+        producer: ProducerEpoch,
+        number: u32,
+        offsets: TransactionalOffsets,
+    },
+    /// Commits or drops the pending offsets of a transaction, in all groups. Since cluster version 7.
+    EndTransaction {
+        marker: Marker,
+    },
     Describe {
         group: GroupId,
     },
@@ -109,6 +122,8 @@ pub(crate) enum GroupReply {
     Member(Box<MemberState>),
     /// Whether the member was there.
     Left(bool),
+    /// Whether this marker has ended a transaction. If not, nothing proves that the coordinator still leads.
+    TransactionEnded(bool),
     Described(Option<GroupDescription>),
     Listed(Vec<GroupSummary>),
     Offsets(Vec<(GroupId, TopicPartition, CursorPosition)>),
@@ -162,6 +177,10 @@ impl GroupCoordinator {
                     Ok(GroupReply::Done)
                 })?
             }
+            GroupCall::WriteOffsets { group, producer, number, offsets } => {
+                self.write_offsets(step, &group, producer, number, &offsets).map(|()| GroupReply::Done)?
+            }
+            GroupCall::EndTransaction { marker } => GroupReply::TransactionEnded(self.end_transaction(step, marker)),
             GroupCall::Describe { group } => GroupReply::Described(self.describe(&group)),
             GroupCall::Delete { group } => self.delete_group(step, &group).map(|()| GroupReply::Done)?,
             GroupCall::DeleteOffsets { group, topic } => {

@@ -17,6 +17,8 @@ use crate::error::InvalidCursor;
 const VERSION: u8 = 1;
 /// The first byte of a cursor that has a tombstone floor for each partition.
 const VERSION_WITH_FLOORS: u8 = 3;
+/// The first byte of a cursor that also has origins. Since cluster version 7.
+const VERSION_WITH_ORIGINS: u8 = 5;
 
 /// The next offset in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,6 +48,9 @@ impl From<&CommittedOffset> for CursorPosition {
 pub struct GroupCursor {
     pub(crate) presented: MemberEpoch,
     pub(crate) positions: BTreeMap<(TopicId, PartitionIndex), CursorPosition>,
+    /// Where the member has begun in the partitions that the cursor of its poll has lacked. A transaction takes these
+    /// offsets as its condition.
+    pub(crate) origins: BTreeMap<(TopicId, PartitionIndex), Offset>,
 }
 
 impl GroupCursor {
@@ -62,7 +67,7 @@ impl GroupCursor {
                 },
             )
         };
-        Self { presented: self.presented, positions: positions.map(entry).collect() }
+        Self { presented: self.presented, positions: positions.map(entry).collect(), origins: BTreeMap::new() }
     }
 
     /// Identifies the revocation that a call with this cursor confirms; `None` if the member has nothing to give up.
@@ -91,7 +96,12 @@ impl GroupCursor {
     /// The bytes of the cursor.
     pub fn encode(&self, group: &GroupId, member: &MemberId) -> Vec<u8> {
         let has_floors = self.positions.values().any(|at| at.tombstone_floor > at.next_offset);
-        let mut bytes = vec![if has_floors { VERSION_WITH_FLOORS } else { VERSION }];
+        let version = match (self.origins.is_empty(), has_floors) {
+            (true, false) => VERSION,
+            (true, true) => VERSION_WITH_FLOORS,
+            (false, _) => VERSION_WITH_ORIGINS,
+        };
+        let mut bytes = vec![version];
         put(&mut bytes, u64::from(self.presented.epoch.unsigned_abs()));
         put(&mut bytes, u64::from(self.presented.revocation.unsigned_abs()));
         let mut last = None;
@@ -107,8 +117,11 @@ impl GroupCursor {
             put(&mut bytes, u64::from(partition.get()) + 1);
             put(&mut bytes, position.next_offset.get());
             put(&mut bytes, position.leader_epoch.map_or(0, |epoch| u64::from(epoch.get().unsigned_abs()) + 1));
-            if has_floors {
+            if version != VERSION {
                 put_floor(&mut bytes, position.tombstone_floor, position.next_offset);
+            }
+            if version == VERSION_WITH_ORIGINS {
+                put(&mut bytes, self.origins.get(&(*topic, *partition)).map_or(0, |origin| origin.get() + 1));
             }
         }
         seal(bytes, &owner(group, member))
@@ -122,11 +135,12 @@ impl GroupCursor {
         let fields = unseal(bytes, &owner(group, member))?;
         let (&version, mut rest) = fields
             .split_first()
-            .filter(|(version, _)| [VERSION, VERSION_WITH_FLOORS].contains(version))
+            .filter(|(version, _)| [VERSION, VERSION_WITH_FLOORS, VERSION_WITH_ORIGINS].contains(version))
             .ok_or(InvalidCursor)?;
         let rest = &mut rest;
         let presented = MemberEpoch { epoch: number(rest)?, revocation: number(rest)? };
         let mut positions = BTreeMap::new();
+        let mut origins = BTreeMap::new();
         while !rest.is_empty() {
             let (topic, after) = rest.split_first_chunk::<16>().ok_or(InvalidCursor)?;
             *rest = after;
@@ -137,13 +151,16 @@ impl GroupCursor {
                 let leader_epoch =
                     number::<i32>(rest)?.checked_sub(1).filter(|epoch| *epoch >= 0).map(LeaderEpoch::new);
                 let tombstone_floor = if version == VERSION { Offset::ZERO } else { take_floor(rest, next_offset)? };
-                positions.insert(
-                    (topic, PartitionIndex::new(partition)),
-                    CursorPosition { next_offset, leader_epoch, tombstone_floor },
-                );
+                let key = (topic, PartitionIndex::new(partition));
+                positions.insert(key, CursorPosition { next_offset, leader_epoch, tombstone_floor });
+                if version == VERSION_WITH_ORIGINS
+                    && let Some(origin) = take(rest)?.checked_sub(1)
+                {
+                    origins.insert(key, Offset::new(origin).ok_or(InvalidCursor)?);
+                }
             }
         }
-        Ok(Self { presented, positions })
+        Ok(Self { presented, positions, origins })
     }
 }
 
@@ -178,7 +195,9 @@ mod tests {
                 let position = CursorPosition::new(Offset::new(offset).unwrap(), epoch.map(LeaderEpoch::new));
                 ((TopicId::new(Uuid::from_u128(topic)), PartitionIndex::new(partition)), position)
             });
-            let cursor = GroupCursor { presented: MemberEpoch { epoch, revocation }, positions: positions.collect() };
+            let positions = BTreeMap::from_iter(positions);
+            let origins = positions.iter().skip(8).map(|(key, at)| (*key, at.next_offset.saturating_sub(3))).collect();
+            let cursor = GroupCursor { presented: MemberEpoch { epoch, revocation }, positions, origins };
             let bytes = cursor.encode(&group, &member);
             prop_assert_eq!(GroupCursor::decode(&bytes, &group, &member), Ok(cursor));
             prop_assert_eq!(GroupCursor::decode(&bytes, &group, &MemberId::new("b").unwrap()), Err(InvalidCursor));

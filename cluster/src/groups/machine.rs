@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use tidegate_types::{BatchHeader, GroupId, Record};
+use tidegate_types::{BatchHeader, Offset, Outcome, ProducerEpoch, Record};
 use tokio::time::Instant;
 
 use super::all_groups::{GroupCoordinator, Step};
 use super::calls::{GroupCall, GroupReply};
-use super::log_record;
-use super::state::GroupRecord;
+use super::log_record::{self, LogEntry};
+use super::producers::Producers;
 use crate::coordinator::wire::WireError;
-use crate::coordinator::{Answer, InternalTopic, StateMachine};
+use crate::coordinator::{Answer, BatchKind, InternalTopic, StateMachine};
 use crate::error::Error;
 use crate::metadata::image::MetadataImage;
 use crate::peer::message::Kind;
@@ -30,16 +30,59 @@ impl StateMachine for GroupCoordinator {
 
     type Call = GroupCall;
     type Reply = GroupReply;
-    type Record = (GroupId, GroupRecord);
+    type Effect = std::convert::Infallible;
+    type Record = LogEntry;
 
-    fn encode((group, record): &Self::Record) -> (Vec<u8>, Option<Vec<u8>>) {
-        log_record::encode(group, record)
+    fn encode(entry: &LogEntry) -> (Vec<u8>, Option<Vec<u8>>) {
+        match entry {
+            LogEntry::Plain(group, record) => log_record::encode(group, record),
+            LogEntry::Pending { number, group, record, .. } => log_record::encode_in_step(group, record, *number),
+            LogEntry::Marker { .. } => (Vec::new(), None),
+        }
+    }
+
+    fn batch_kind(entry: &LogEntry) -> BatchKind {
+        match *entry {
+            LogEntry::Plain(..) => BatchKind::Plain,
+            LogEntry::Pending { stamp, .. } => BatchKind::Transactional(stamp),
+            LogEntry::Marker { marker, timestamp } => BatchKind::Marker { marker, timestamp },
+        }
+    }
+
+    fn note_written(&mut self, entries: &[LogEntry], first: Offset) {
+        let mut offset = first;
+        for entry in entries {
+            if let LogEntry::Pending { stamp, .. } = *entry {
+                self.producers.note_offset(stamp.into(), offset);
+            }
+            offset = offset.next();
+        }
+    }
+
+    fn note_producers(&mut self, producers: Vec<ProducerEpoch>) {
+        self.producers = Producers::with_epochs(producers);
     }
 
     fn replay(&mut self, batch: &BatchHeader, record: &Record<'_>) -> Result<(), WireError> {
-        if let Some(key) = record.key.filter(|_| !batch.is_control())
-            && let Some((group, entry)) = log_record::decode(key, record.value)?
-        {
+        let Some(key) = record.key else { return Ok(()) };
+        if batch.is_control() {
+            // The key has a version and a type, each of two bytes.
+            match key {
+                [_, _, 0, 0, ..] => self.replay_marker(batch.producer_id, Outcome::Abort),
+                [_, _, 0, 1, ..] => self.replay_marker(batch.producer_id, Outcome::Commit),
+                _ => {}
+            }
+            return Ok(());
+        }
+
+        let Some((group, entry)) = log_record::decode(key, record.value)? else { return Ok(()) };
+        if batch.is_transactional() {
+            let producer = ProducerEpoch { id: batch.producer_id, epoch: batch.producer_epoch };
+            let number = record.value.map_or(Ok(0), log_record::decode_step)?;
+            self.producers.note_records(producer, number, &group, 1, record.timestamp);
+            self.producers.note_offset(producer, batch.first_offset());
+            self.groups.entry(group).or_default().apply_pending(producer.id, &entry);
+        } else {
             self.apply(group, &entry, record.timestamp);
         }
         Ok(())

@@ -28,6 +28,17 @@ pub(crate) struct MemberEpoch {
     pub(crate) revocation: i32,
 }
 
+impl Group {
+    pub(super) fn check(&self, member: &MemberId, presented: MemberEpoch) -> Result<(), MemberError> {
+        let ownership = self.ownerships.get(member).filter(|ownership| !ownership.is_held());
+        let Some(ownership) = ownership else { return Err(MemberError::Unknown(member.clone())) };
+        if ownership.accepts(presented.epoch) {
+            return Ok(());
+        }
+        Err(MemberError::Fenced { current: ownership.epoch, presented: presented.epoch })
+    }
+}
+
 /// Changes a group, and collects the records of the changes.
 #[derive(Debug)]
 pub(crate) struct GroupChange<'g> {
@@ -73,7 +84,7 @@ impl GroupChange<'_> {
         subscription: GroupSubscription,
         image: &MetadataImage,
     ) -> Result<(), MemberError> {
-        self.check(member, presented)?;
+        self.group.check(member, presented)?;
         self.succeed(member, &subscription)?;
         if self.group.subscriptions.get(member) != Some(&subscription) {
             self.emit(GroupRecord::Subscription { member: member.clone(), value: Some(subscription) });
@@ -89,7 +100,7 @@ impl GroupChange<'_> {
     /// # Errors
     /// [`MemberError::Unknown`], [`MemberError::Fenced`].
     pub(crate) fn call(&mut self, member: &MemberId, presented: MemberEpoch) -> Result<(), MemberError> {
-        self.check(member, presented)?;
+        self.group.check(member, presented)?;
         self.reconcile(member, Some(presented));
         Ok(())
     }
@@ -159,15 +170,6 @@ impl GroupChange<'_> {
         self.emit(GroupRecord::Subscription { member: member(), value: None });
     }
 
-    pub(super) fn check(&self, member: &MemberId, presented: MemberEpoch) -> Result<(), MemberError> {
-        let ownership = self.group.ownerships.get(member).filter(|ownership| !ownership.is_held());
-        let Some(ownership) = ownership else { return Err(MemberError::Unknown(member.clone())) };
-        if ownership.accepts(presented.epoch) {
-            return Ok(());
-        }
-        Err(MemberError::Fenced { current: ownership.epoch, presented: presented.epoch })
-    }
-
     /// Checks that all members have the same assignor, except for those that are replaced.
     fn check_assignor(&self, replaced: [Option<&MemberId>; 2], assignor: Assignor) -> Result<(), MemberError> {
         let others = self.group.subscriptions.iter().filter(|(other, _)| !replaced.contains(&Some(*other)));
@@ -213,8 +215,7 @@ impl GroupChange<'_> {
         let target = self.group.targets.get(member).cloned().unwrap_or_default();
         let (keep, surplus) = split(&next.assigned, &target);
         if surplus.is_empty() {
-            let free = partitions(&target).filter(|(topic, partition)| self.group.owner(*topic, *partition).is_none());
-            for (topic, partition) in free {
+            for (topic, partition) in self.group.free(&target) {
                 next.assigned.entry(topic).or_default().insert(partition);
             }
             if next.epoch != self.group.target_epoch {

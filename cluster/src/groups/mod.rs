@@ -10,6 +10,7 @@
 //! | [`assignor`] | who gets which partitions |
 //! | [`all_groups`] | all groups of a partition, and the time limits of members |
 //! | [`offsets`], [`awaited`] | committing offsets; the first offsets in new topics |
+//! | [`transactions`], [`producers`] | offsets that are pending until their marker; who has written them |
 //! | [`owners`], [`holdings`] | the user for whom a group counts, and its limit |
 //! | [`admin`] | looking at groups, and changing offsets from outside |
 //! | [`cursor`] | a member's positions, which the client keeps |
@@ -31,7 +32,9 @@ mod membership;
 mod offsets;
 mod offsets_by_topic;
 mod owners;
+mod producers;
 mod state;
+mod transactions;
 
 pub use self::admin::{GroupDescription, GroupState, GroupSummary, MemberDescription, OffsetCommit};
 pub(crate) use self::all_groups::GroupCoordinator;
@@ -44,6 +47,7 @@ pub(crate) use self::member_state::{MemberState, MemberTimeout, OwnedPartition, 
 pub(crate) use self::membership::{MemberEpoch, compile};
 pub(crate) use self::offsets_by_topic::OffsetsByTopic;
 pub use self::state::{CommittedOffset, GroupSubscription};
+pub(crate) use self::transactions::TransactionalOffsets;
 
 #[cfg(test)]
 pub(crate) mod tests;

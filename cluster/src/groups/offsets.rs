@@ -28,7 +28,8 @@ impl GroupCoordinator {
             group.subscriptions.is_empty() && (topic.created_at >= group.epoch_at || may_be_later(topic))
         };
         let missed = self.image.topics.values().filter(|topic| is_missed(topic)).map(|topic| topic.id);
-        group.offsets.values().map(|offset| offset.topic_id).chain(missed).collect()
+        let pending = group.pending.values().flatten().map(|pending| &pending.offset);
+        group.offsets.values().chain(pending).map(|offset| offset.topic_id).chain(missed).collect()
     }
 
     /// Adds the offsets that a group lacks in its topics, unless its owner is at its limit. A missing offset also reads
@@ -74,6 +75,12 @@ impl GroupChange<'_> {
         for name in &deleted {
             self.delete_offsets(name, |offset| is_stale(name, offset));
         }
+
+        let mut pending = self.group.pending.clone();
+        pending.retain(|(name, _), all| all.iter().all(|pending| is_stale(name, &pending.offset)));
+        for (topic, partition) in pending.into_keys() {
+            self.emit(GroupRecord::Offset { topic, partition, value: None });
+        }
     }
 
     /// Gives the group an offset in all partitions of the topics in which it has one.
@@ -88,10 +95,16 @@ impl GroupChange<'_> {
     /// Stores offset 0 for the partitions of a topic that have no offset, so that the group reads all of their records.
     fn begin_partitions(&mut self, topic: &Topic, wall: Timestamp) {
         for partition in (0..topic.partition_count()).map(PartitionIndex::new) {
-            if self.group.committed(&topic.name, topic.id, partition).is_none() {
-                let start = Position { topic: topic.id, partition, next_offset: Offset::ZERO, leader_epoch: None };
-                self.commit(&topic.name, start, String::new(), wall);
-            }
+            let start = Position { topic: topic.id, partition, next_offset: Offset::ZERO, leader_epoch: None };
+            self.begin_at(&topic.name, start, wall);
+        }
+    }
+
+    /// Commits a position, unless its partition has a committed or a pending offset.
+    pub(super) fn begin_at(&mut self, topic: &TopicName, start: Position, wall: Timestamp) {
+        let is_new = self.group.committed(topic, start.topic, start.partition).is_none();
+        if is_new && !self.group.is_pending(topic, start.partition) {
+            self.commit(topic, start, String::new(), wall);
         }
     }
 
@@ -100,7 +113,7 @@ impl GroupChange<'_> {
         let mut records = Vec::new();
         for ((topic, partition), offset) in &self.group.offsets {
             let is_dropped = !in_use.contains(&offset.topic_id);
-            if is_dropped != offset.dropped_at.is_some() {
+            if is_dropped != offset.dropped_at.is_some() && !self.group.is_pending(topic, *partition) {
                 let value = CommittedOffset { dropped_at: is_dropped.then_some(wall), ..offset.clone() };
                 records.push(GroupRecord::Offset { topic: topic.clone(), partition: *partition, value: Some(value) });
             }
@@ -117,6 +130,7 @@ impl GroupChange<'_> {
         expired.retain(|topic| {
             self.group.offsets_in(topic).all(|(_, offset)| offset.dropped_at.is_some_and(|at| at <= latest))
         });
+        expired.retain(|topic| !self.group.has_pending_in(topic));
 
         for topic in &expired {
             self.delete_offsets(topic, |_| true);
@@ -142,6 +156,11 @@ impl GroupChange<'_> {
         wall: Timestamp,
     ) {
         let Position { partition, next_offset, leader_epoch, .. } = position;
+        // The transaction decides: after an abort, the records before this position have to be read again.
+        if self.group.is_pending(topic, partition) {
+            return;
+        }
+
         let committed =
             self.group.committed(topic, position.topic, partition).map(|at| resume_at(topic, partition, at.into()));
         if committed < Some(resume_at(topic, partition, CursorPosition::new(next_offset, leader_epoch))) {

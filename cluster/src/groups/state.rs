@@ -1,10 +1,9 @@
-//! The state of one consumer group. It changes only by [`Group::apply`], so the records in the log give the same state
-//! again.
+//! The state of one consumer group. It changes only by records, so the log gives the same state again.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use serde::{Deserialize, Serialize};
-use tidegate_types::{Assignor, LeaderEpoch, MemberId, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
+use tidegate_types::{Assignor, LeaderEpoch, MemberId, Offset, Outcome, PartitionIndex, Timestamp, TopicId, TopicName};
 
 use super::assignor::Assignment;
 use crate::security::principal::Principal;
@@ -120,6 +119,13 @@ pub struct CommittedOffset {
     pub(crate) dropped_at: Option<Timestamp>,
 }
 
+/// An offset that an open transaction has written.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct PendingOffset {
+    pub(super) producer_id: i64,
+    pub(super) offset: CommittedOffset,
+}
+
 /// Topics that a group will read from their start when they are created.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum AwaitedTopic {
@@ -173,6 +179,8 @@ pub(crate) struct Group {
     pub(super) ownerships: BTreeMap<MemberId, Ownership>,
     /// The committed offsets.
     pub(super) offsets: BTreeMap<(TopicName, PartitionIndex), CommittedOffset>,
+    /// The offsets of open transactions that no later record has replaced, in the order of the log. No list is empty.
+    pub(super) pending: BTreeMap<(TopicName, PartitionIndex), Vec<PendingOffset>>,
     /// The topics that it awaits.
     pub(super) awaited: AwaitedTopics,
     /// The time of the last record.
@@ -203,9 +211,9 @@ impl Group {
         match record {
             GroupRecord::Offset { topic, partition, value } => {
                 let key = (topic.clone(), *partition);
-                self.entry_bytes -= self.offsets.get(&key).map_or(0, |offset| offset_bytes(&offset.metadata));
-                self.entry_bytes += value.as_ref().map_or(0, |offset| offset_bytes(&offset.metadata));
-                set(&mut self.offsets, key, value.as_ref());
+                // The later record wins, because compaction keeps only that one.
+                self.take_pending(&key);
+                self.set_offset(key, value.as_ref());
             }
             GroupRecord::Epoch { value, owner } => {
                 self.epoch = *value;
@@ -237,6 +245,91 @@ impl Group {
         }
     }
 
+    fn set_offset(&mut self, key: (TopicName, PartitionIndex), value: Option<&CommittedOffset>) {
+        self.entry_bytes -= self.offsets.get(&key).map_or(0, |offset| offset_bytes(&offset.metadata));
+        self.entry_bytes += value.map_or(0, |offset| offset_bytes(&offset.metadata));
+        set(&mut self.offsets, key, value);
+    }
+
+    fn take_pending(&mut self, key: &(TopicName, PartitionIndex)) -> Vec<PendingOffset> {
+        let all = self.pending.remove(key).unwrap_or_default();
+        self.entry_bytes -= all.iter().map(|pending| offset_bytes(&pending.offset.metadata)).sum::<usize>();
+        all
+    }
+
+    fn put_pending(&mut self, key: (TopicName, PartitionIndex), all: Vec<PendingOffset>) {
+        self.entry_bytes += all.iter().map(|pending| offset_bytes(&pending.offset.metadata)).sum::<usize>();
+        if !all.is_empty() {
+            self.pending.insert(key, all);
+        }
+    }
+
+    /// Applies a record of a transactional batch. Only offsets can be pending.
+    pub(super) fn apply_pending(&mut self, producer_id: i64, record: &GroupRecord) {
+        let GroupRecord::Offset { topic, partition, value: Some(offset) } = record else { return };
+        let key = (topic.clone(), *partition);
+
+        let mut all = self.take_pending(&key);
+        all.retain(|pending| pending.producer_id != producer_id);
+        all.push(PendingOffset { producer_id, offset: offset.clone() });
+        self.put_pending(key, all);
+    }
+
+    /// Applies a marker. Returns whether members or new topics may have waited for it.
+    pub(super) fn apply_marker(&mut self, producer_id: i64, outcome: Outcome) -> bool {
+        let own = self.pending.iter().filter_map(|(key, all)| {
+            let place = all.iter().position(|pending| pending.producer_id == producer_id)?;
+            Some((key.clone(), place))
+        });
+
+        let mut was_awaited = false;
+        for (key, place) in own.collect::<Vec<_>>() {
+            let mut all = self.take_pending(&key);
+            let offset = all.remove(place).offset;
+            let (_, partition) = key;
+            let lacks_owner = !self.subscriptions.is_empty() && self.owner(offset.topic_id, partition).is_none();
+            was_awaited |= lacks_owner || !self.offsets.contains_key(&key);
+
+            if outcome == Outcome::Commit {
+                all.drain(..place);
+                self.changed_at = self.changed_at.max(offset.committed_at);
+                self.set_offset(key.clone(), Some(&offset));
+            }
+            self.put_pending(key, all);
+        }
+        was_awaited
+    }
+
+    /// The pending offsets of a partition.
+    pub(super) fn pending_at(&self, topic: &TopicName, partition: PartitionIndex) -> &[PendingOffset] {
+        self.pending.get(&(topic.clone(), partition)).map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether a partition has a pending offset. Only a client's own commit may then write its offset: any record would
+    /// replace the pending one.
+    pub(super) fn is_pending(&self, topic: &TopicName, partition: PartitionIndex) -> bool {
+        !self.pending_at(topic, partition).is_empty()
+    }
+
+    /// Whether any partition of a topic has a pending offset.
+    pub(super) fn has_pending_in(&self, topic: &TopicName) -> bool {
+        let mut from_topic = self.pending.range((topic.clone(), PartitionIndex::new(0))..);
+        from_topic.next().is_some_and(|((name, _), _)| name == topic)
+    }
+
+    /// The partitions of `target` that a member can get now. With a pending offset it would not know where to begin.
+    pub(super) fn free(&self, target: &Assignment) -> HashSet<(TopicId, PartitionIndex)> {
+        let mut free: HashSet<_> = partitions(target).filter(|at| !self.owners.contains_key(at)).collect();
+        if !free.is_empty() {
+            for ((_, partition), all) in &self.pending {
+                for pending in all {
+                    free.remove(&(pending.offset.topic_id, *partition));
+                }
+            }
+        }
+        free
+    }
+
     /// Notes when a record was written.
     pub(super) fn note_time(&mut self, record: &GroupRecord, written: Timestamp) {
         self.changed_at = written;
@@ -252,7 +345,7 @@ impl Group {
 
     /// Whether nothing is left of the group.
     pub(crate) fn is_deleted(&self) -> bool {
-        self.epoch.is_none() && self.subscriptions.is_empty() && self.offsets.is_empty()
+        self.epoch.is_none() && self.subscriptions.is_empty() && self.offsets.is_empty() && self.pending.is_empty()
     }
 
     /// The member that has a partition, or has not yet confirmed that it gives the partition up.
@@ -275,8 +368,7 @@ impl Group {
             return false;
         }
         let mut surplus = partitions(&ownership.assigned).filter(|(topic, partition)| !has(target, *topic, *partition));
-        let mut free = partitions(target).filter(|(topic, partition)| self.owner(*topic, *partition).is_none());
-        surplus.next().is_some() || free.next().is_some()
+        surplus.next().is_some() || !self.free(target).is_empty()
     }
 
     /// The topics that members read, are to read, or have yet to give up.

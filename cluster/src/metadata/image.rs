@@ -77,6 +77,11 @@ impl MetadataImage {
         cluster_config::offsets_retention(self.config.as_ref())
     }
 
+    /// The longest timeout of a transaction.
+    pub fn transaction_timeout_max(&self) -> Duration {
+        cluster_config::transaction_timeout_max(self.config.as_ref())
+    }
+
     /// Finds a topic by its name.
     pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
         self.topics.get(name)
@@ -126,6 +131,11 @@ impl MetadataImage {
     /// Whether the cluster has version 6, in which all that a caller stores has an owner.
     pub fn has_owners(&self) -> bool {
         self.cluster_version >= super::version::OWNERS
+    }
+
+    /// Whether the cluster has version 7, which has transactions.
+    pub fn has_transactions(&self) -> bool {
+        self.cluster_version >= super::version::TRANSACTIONS
     }
 
     /// The highest cluster version that the programs of all nodes support.

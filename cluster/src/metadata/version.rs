@@ -11,6 +11,7 @@
 //! | 4 | accounts: users, tokens, ACLs, quotas |
 //! | 5 | elections by evidence; a node serves only while the voters confirm it |
 //! | 6 | owners of what callers store; restored topics and accounts |
+//! | 7 | transactions, and conditions on appends |
 //!
 //! The effect of a command is part of its version. A change of the rules needs a new version, because all nodes must
 //! reach the same state.
@@ -31,6 +32,8 @@ pub const ACCOUNTS: u8 = 4;
 pub const EVIDENCE: u8 = 5;
 /// The first version in which all that a caller stores has an owner, and a restore keeps ids and accounts.
 pub const OWNERS: u8 = 6;
+/// The first version with transactions.
+pub const TRANSACTIONS: u8 = 7;
 
 /// A range of versions, including both ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,7 +46,7 @@ pub struct Versions {
 
 impl Versions {
     /// The cluster versions of this program. A new cluster gets the highest one.
-    pub const SUPPORTED: Self = Self { min: FIRST, max: OWNERS };
+    pub const SUPPORTED: Self = Self { min: FIRST, max: TRANSACTIONS };
 
     /// Whether the range has this version.
     pub fn contains(self, version: u8) -> bool {

@@ -72,8 +72,10 @@ impl Counts {
         let mut records = 0;
         let mut bytes = 0;
         for batch in batches {
-            self.node.batch_records.record(f64::from(batch.header.record_count));
-            records += u64::try_from(batch.header.record_count).unwrap_or(0);
+            if !batch.header.is_control() {
+                self.node.batch_records.record(f64::from(batch.header.record_count));
+                records += u64::try_from(batch.header.record_count).unwrap_or(0);
+            }
             bytes += batch.len() as u64;
         }
         self.topic.records_in.fetch_add(records, Ordering::Relaxed);

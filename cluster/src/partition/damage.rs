@@ -10,7 +10,7 @@ use super::Partition;
 use crate::admission::Admission;
 use crate::error::Error;
 use crate::faults::FaultKind;
-use crate::stored::{Batches, find, read};
+use crate::stored::{Batches, ReadRange, find, read};
 
 /// The result of a read.
 #[derive(Debug)]
@@ -29,12 +29,10 @@ impl Partition {
     /// As [`read()`]. [`Error::is_damage`] tells whether another replica has to be asked.
     pub(crate) async fn read<T: Batches>(
         &self,
-        from: Offset,
-        to: Offset,
-        max_bytes: usize,
+        range: ReadRange,
         in_flight: &Admission,
     ) -> Result<Option<Found<T>>, Error> {
-        let found = read::<T>(&self.reader, from, to, max_bytes, in_flight).await;
+        let found = read::<T>(&self.reader, range, in_flight).await;
         let has_others = !self.offsets().is_sole_replica();
         let found = if has_others { self.verified(found)? } else { found? };
         Ok(found.map(|(batches, next)| Found {
@@ -50,7 +48,7 @@ impl Partition {
     /// # Errors
     /// The disk's.
     pub(crate) async fn verify(&self, from: Offset, max_bytes: usize) -> Result<Option<(Bytes, Offset)>, Error> {
-        self.verified(find(&self.reader, from, self.offsets().log_end, max_bytes).await)
+        self.verified(find(&self.reader, ReadRange::uncommitted(from, self.offsets().log_end, max_bytes)).await)
     }
 
     fn verified<T: Batches>(&self, found: Result<Option<(T, Offset)>, Error>) -> Result<Option<(T, Offset)>, Error> {

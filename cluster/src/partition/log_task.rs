@@ -78,7 +78,7 @@ impl LogTask {
         let memory = MemoryShare::new(Arc::clone(&context.memory), log.producers(), Instant::now());
         Self {
             faults: DiskFaults::new(reporter, context.mending_backoff),
-            offsets: watch::Sender::new(leader.offsets()),
+            offsets: watch::Sender::new(leader.offsets().with_stable_ends(&log.reader())),
             id,
             topic: assignment.topic,
             context,
@@ -332,7 +332,7 @@ impl LogTask {
     /// Publishes the offsets, then acknowledges the appends below the high watermark, so that a client can read what it
     /// has written.
     fn update_offsets(&mut self) {
-        let mut offsets = self.leader.offsets();
+        let mut offsets = self.leader.offsets().with_stable_ends(&self.reader);
         offsets.is_abandoned = self.faults.is_stalled() && self.hand_over.refusal(&offsets).is_some();
         // Also if no offset has changed: the start of the log may have.
         let before = self.offsets.send_replace(offsets);

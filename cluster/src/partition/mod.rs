@@ -13,6 +13,7 @@
 //! | [`log_task`], [`log_slot`], [`mailbox`] | the owner of the log, its jobs for disk threads, and its messages |
 //! | [`leader`], [`write_batch`] | what is written next, and when appends are answered |
 //! | [`role`], [`replication`] | leading or following, and copying the leader's log |
+//! | [`markers`] | ending transactions |
 //! | [`damage`] | reads that find a damaged replica |
 //! | [`context`] | what the partitions of a node share |
 //! | [`replication::high_watermark`], [`pending_acks`] | which records are safe, and the appends that wait for that |
@@ -30,6 +31,7 @@ mod leader;
 mod log_slot;
 mod log_task;
 mod mailbox;
+mod markers;
 mod pending_acks;
 pub(crate) mod replication;
 mod role;
@@ -45,6 +47,7 @@ use tidegate_storage::producer_state::SharedIdempotencyKeys;
 use tidegate_storage::{Compactor, LogReader, PartitionLog};
 use tidegate_types::{LeaderEpoch, Limits, Offset, TopicConfig, TopicPartition};
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 pub(crate) use self::compaction::CompactionFailure;
@@ -73,6 +76,9 @@ pub(crate) struct Partition {
     mailbox: mpsc::Sender<Message>,
     bytes: Admission,
     requests: Admission,
+    /// Markers have their own limit, so that a partition with too many appends still ends its transactions.
+    markers: Admission,
+    standstill: Mutex<Option<Standstill>>,
     config: watch::Sender<TopicConfig>,
     offsets: watch::Receiver<PartitionOffsets>,
     reader: LogReader,
@@ -86,6 +92,13 @@ pub(crate) struct Partition {
     reporter: Reporter,
     continuity: Mutex<Continuity>,
     latest_role: Mutex<Option<LatestRole>>,
+}
+
+/// A last stable offset that has kept a commit waiting.
+#[derive(Debug)]
+struct Standstill {
+    last_stable: Offset,
+    since: Instant,
 }
 
 #[derive(Debug)]
@@ -105,10 +118,12 @@ pub(crate) struct AppendSlot {
     pub(crate) redirect: Option<Box<dyn Redirect>>,
     /// As [`Append::known_partitions`].
     pub(crate) known_partitions: Option<u32>,
+    /// As [`Append::expected_offset`].
+    pub(crate) expected_offset: Option<Offset>,
 }
 
-/// The room in the mailbox for messages that are not appends. Few can arrive at once, because trims and compactions
-/// take turns on a node.
+/// The room in the mailbox for messages besides appends and markers. Few can arrive at once, because trims and
+/// compactions take turns on a node.
 const MAILBOX_RESERVE: usize = 8;
 
 impl Partition {
@@ -122,7 +137,7 @@ impl Partition {
         context: PartitionContext,
         reporter: Reporter,
     ) -> Arc<Self> {
-        let (mailbox, inbox) = mpsc::channel(limits.partition_in_flight_requests + MAILBOX_RESERVE);
+        let (mailbox, inbox) = mpsc::channel(2 * limits.partition_in_flight_requests + MAILBOX_RESERVE);
         let reader = log.reader();
         let compactor = log.compactor();
         let keys = log.producers().keys().clone();
@@ -145,6 +160,8 @@ impl Partition {
             mailbox,
             bytes: Admission::new("bytes waiting for the partition", limits.partition_in_flight_bytes),
             requests: Admission::new("requests waiting for the partition", limits.partition_in_flight_requests),
+            markers: Admission::new("markers waiting for the partition", limits.partition_in_flight_requests),
+            standstill: Mutex::default(),
             config,
             offsets,
             reader,
@@ -218,7 +235,7 @@ impl Partition {
             mpsc::error::TrySendError::Full(_) => Error::Overloaded { what: "the partition's mailbox" },
             mpsc::error::TrySendError::Closed(_) => Error::LeaderUnavailable,
         })?;
-        Ok(AppendSlot { admitted, place, redirect: None, known_partitions: None })
+        Ok(AppendSlot { admitted, place, redirect: None, known_partitions: None, expected_offset: None })
     }
 
     /// Looks for an earlier copy of a request with these stamps. The lookup waits in the same queue as appends. So it
@@ -298,12 +315,21 @@ impl Partition {
 }
 
 impl AppendSlot {
+    /// Queues the batches of a coordinator with `acks=all`. It is the only writer, and has checked their producers.
+    pub(crate) fn send_unchecked(self, batches: Vec<tidegate_types::RecordBatch>, bytes: usize) -> PendingAppend {
+        let (reply, result) = AppendReply::new(Acks::All, self.admitted);
+        let append = Append { stamps: Vec::new(), ..Append::new(Payload::Batches(batches), bytes, reply) };
+        self.place.send(Message::Append(append));
+        PendingAppend::new(result)
+    }
+
     /// Queues an append of `bytes`. From here on it runs to its end, also if the caller stops waiting.
     pub(crate) fn send(self, payload: Payload, bytes: usize, acks: Acks) -> PendingAppend {
         let (reply, result) = AppendReply::new(acks, self.admitted);
         self.place.send(Message::Append(Append {
             redirect: self.redirect,
             known_partitions: self.known_partitions,
+            expected_offset: self.expected_offset,
             ..Append::new(payload, bytes, reply)
         }));
         PendingAppend::new(result)

@@ -10,8 +10,8 @@ use tidegate_storage::{ExpiredSegments, PartitionLog, RemovedSegments, Retention
 use tidegate_types::{Offset, TopicPartition};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
-use super::Partition;
-use crate::error::{Error, RangeReason};
+use super::{Partition, PartitionOffsets};
+use crate::error::{Error, RangeReason, TransactionError};
 
 impl Partition {
     /// Removes the records before the offset `before`. Returns the new start of the log, which may be later. `turn` is
@@ -34,16 +34,22 @@ impl Partition {
     ///
     /// # Errors
     /// Also [`Error::WriteOutcomeUnknown`] if the leadership ends before: the next leader may still have the records.
+    /// [`TransactionError::Conflict`] beyond the last stable offset.
     pub(crate) async fn trim_replicas(
         self: &Arc<Self>,
         before: u64,
         turn: OwnedSemaphorePermit,
     ) -> Result<Offset, Error> {
-        let role = self.offsets().role;
+        let PartitionOffsets { role, high_watermark, last_stable, .. } = self.offsets();
         let mut offsets = self.watch();
         if role.refusal().is_some() {
             return Err(Error::LeaderUnavailable);
         }
+        // Only the leader checks this. A follower that is behind may lack the marker of a trimmed transaction.
+        if trim_target(before, self.reader.log_start(), high_watermark)? > last_stable {
+            return Err(Error::Transaction(TransactionError::Conflict));
+        }
+
         let start = self.trim(before, turn).await?;
         let ended = offsets
             .wait_for(|now| now.role != role || now.followers.is_none_or(|followers| followers.log_start >= before))
@@ -62,7 +68,7 @@ impl Partition {
         let expire = move |log: &mut PartitionLog| {
             // The config as it is now: it may have changed while the log was busy.
             let policy = RetentionPolicy::from(&*config.borrow());
-            let Some((expired, removed)) = log.expire(offsets.borrow().high_watermark, &policy, clock.moment())? else {
+            let Some((expired, removed)) = log.expire(offsets.borrow().last_stable, &policy, clock.moment())? else {
                 return Ok(((), None));
             };
             report(&id, &expired);

@@ -113,6 +113,7 @@ impl WriteBatch {
                 self.finish_shared();
                 self.batches.extend(batches);
             }
+            Payload::Marker(_) => unreachable!("the leader makes the batch of a marker"),
         }
         Ok(())
     }

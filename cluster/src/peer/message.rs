@@ -90,6 +90,8 @@ pub enum Kind {
     Partition,
     /// A node calls the coordinator of groups on behalf of a client.
     Group,
+    /// A node calls the coordinator of transactions. Since cluster version 7.
+    Transaction,
     /// A kind that only newer versions know.
     #[serde(other)]
     Unknown,

@@ -45,7 +45,7 @@ impl PartitionRegistry {
             }
             let policy = CompactionPolicy::from(&candidate.topic.config);
             let ratio =
-                candidate.partition.compactor().look(&policy, candidate.partition.offsets().high_watermark, now)?;
+                candidate.partition.compactor().look(&policy, candidate.partition.offsets().last_stable, now)?;
             Some((ratio, candidate))
         };
         let mut dirty: Vec<(DirtyRatio, Candidate)> = candidates.into_iter().filter_map(dirty_ratio).collect();
@@ -70,7 +70,7 @@ impl PartitionRegistry {
         };
         let run = CompactionRun {
             policy: CompactionPolicy { tombstones_from, ..CompactionPolicy::from(&topic.config) },
-            high_watermark: candidate.partition.offsets().high_watermark,
+            high_watermark: candidate.partition.offsets().last_stable,
             now: self.context.clock.moment(),
             map_bytes: self.config.compaction_memory,
             io_bytes_per_second: self.config.compaction_bytes_per_second,

@@ -44,7 +44,7 @@ impl PartitionRegistry {
             if is_leader
                 && partition.reader().has_expired(
                     offsets.log_end,
-                    offsets.high_watermark,
+                    offsets.last_stable,
                     &policy,
                     self.context.clock.moment(),
                 )

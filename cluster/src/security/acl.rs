@@ -89,13 +89,18 @@ impl<'n> Resource<'n> {
     pub const fn group(name: &'n str) -> Self {
         Self { resource_type: ResourceType::Group, name }
     }
+
+    /// The transactional id with this name.
+    pub const fn transactional_id(name: &'n str) -> Self {
+        Self { resource_type: ResourceType::TransactionalId, name }
+    }
 }
 
 impl fmt::Display for Resource<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.resource_type {
             ResourceType::Cluster => f.write_str("the cluster"),
-            ResourceType::Topic | ResourceType::Group => write!(f, "{} '{}'", self.resource_type.as_str(), self.name),
+            named => write!(f, "{} '{}'", named.as_str(), self.name),
         }
     }
 }

@@ -26,6 +26,7 @@ fn key(principal: &Principal, resource_type: ResourceType, pattern_type: Pattern
         ResourceType::Topic => b't',
         ResourceType::Group => b'g',
         ResourceType::Cluster => b'c',
+        ResourceType::TransactionalId => b'x',
     };
     let pattern = if pattern_type == PatternType::Literal { b'l' } else { b'p' };
     [principal.name().as_bytes(), &[0, resource, pattern], name.as_bytes()].concat()

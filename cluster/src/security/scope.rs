@@ -45,6 +45,9 @@ pub struct Scope {
     /// The groups.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<NamePattern>,
+    /// The transactional ids. Cluster version 7 has them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub transactional_ids: Vec<NamePattern>,
     /// Whether the operations apply to the cluster.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cluster: bool,
@@ -60,6 +63,7 @@ impl Scope {
             ResourceType::Topic => self.topics.iter().any(|pattern| pattern.matches(resource.name)),
             ResourceType::Group => self.groups.iter().any(|pattern| pattern.matches(resource.name)),
             ResourceType::Cluster => self.cluster,
+            ResourceType::TransactionalId => self.transactional_ids.iter().any(|it| it.matches(resource.name)),
         };
         if is_inside { self.all_operations() } else { Operations::NONE }
     }
@@ -73,6 +77,7 @@ impl Scope {
             ("actions", self.all_operations().covers(other.all_operations())),
             ("topics", covers(&self.topics, &other.topics)),
             ("groups", covers(&self.groups, &other.groups)),
+            ("transactional_ids", covers(&self.transactional_ids, &other.transactional_ids)),
             ("cluster", self.cluster || !other.cluster),
         ];
         fields.into_iter().find(|(_, is_covered)| !is_covered).map(|(field, _)| field)

@@ -192,8 +192,8 @@ impl Token {
 
     /// About its memory, in bytes. All nodes refuse a token by this number, so it is part of the cluster version.
     pub(super) fn weight(&self) -> usize {
-        let patterns =
-            self.scope.iter().flat_map(|scope| scope.topics.iter().chain(&scope.groups)).map(|pattern| pattern.text());
+        let lists = self.scope.iter().flat_map(|scope| [&scope.topics, &scope.groups, &scope.transactional_ids]);
+        let patterns = lists.flatten().map(|pattern| pattern.text());
         let texts =
             patterns.chain(self.groups.iter().map(Principal::name)).chain(self.name.as_deref()).chain(self.kind.path());
         TOKEN_BYTES + 2 * self.principal.name().len() + texts.map(|text| TEXT_BYTES + text.len()).sum::<usize>()

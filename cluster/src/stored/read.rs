@@ -1,26 +1,37 @@
 //! Reading stored batches from a log, into memory or as ranges of files.
 
 use bytes::Bytes;
-use tidegate_storage::{Located, LogReader, ReadMode, ReadResult};
+use tidegate_storage::{Isolation, Located, LogReader, ReadMode, ReadResult};
 use tidegate_types::Offset;
 
 use super::file_ranges::FileRanges;
 use crate::admission::{Admission, Permit};
 use crate::error::Error;
 
+/// The batches with offsets in `[from, to)`: up to `max_bytes`, but at least one unless that is aborted.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ReadRange {
+    pub(crate) from: Offset,
+    /// For committed records, at most the last stable offset.
+    pub(crate) to: Offset,
+    pub(crate) max_bytes: usize,
+    pub(crate) isolation: Isolation,
+}
+
+impl ReadRange {
+    /// The range with its aborted batches.
+    pub(crate) fn uncommitted(from: Offset, to: Offset, max_bytes: usize) -> Self {
+        Self { from, to, max_bytes, isolation: Isolation::Uncommitted }
+    }
+}
+
 /// Whole batches of a log, back to back: [`Bytes`] in memory, or [`FileRanges`].
 pub(crate) trait Batches: Default + Send + 'static {
     /// The memory that this many bytes of batches take.
     fn memory(bytes: usize) -> usize;
 
-    /// Finds the batches with offsets in `[start, upper)`: up to `max_bytes`, but at least one.
-    fn find(
-        reader: &LogReader,
-        start: Offset,
-        upper: Offset,
-        max_bytes: usize,
-        mode: ReadMode,
-    ) -> Result<Found<Self>, tidegate_storage::Error>;
+    /// Finds the batches of a range.
+    fn find(reader: &LogReader, range: ReadRange, mode: ReadMode) -> Result<Found<Self>, tidegate_storage::Error>;
 
     /// Takes batches that have come from another node; `None` if they have to be in files.
     fn of_memory(batches: Bytes) -> Option<Self>;
@@ -50,14 +61,12 @@ impl Batches for Bytes {
         bytes
     }
 
-    fn find(
-        reader: &LogReader,
-        start: Offset,
-        upper: Offset,
-        max_bytes: usize,
-        mode: ReadMode,
-    ) -> Result<Found<Self>, tidegate_storage::Error> {
-        Ok(match reader.read(start, upper, max_bytes, mode)? {
+    fn find(reader: &LogReader, range: ReadRange, mode: ReadMode) -> Result<Found<Self>, tidegate_storage::Error> {
+        let found = match range.isolation {
+            Isolation::Committed => reader.read_committed(range.from, range.to, range.max_bytes, mode)?,
+            Isolation::Uncommitted => reader.read(range.from, range.to, range.max_bytes, mode)?,
+        };
+        Ok(match found {
             ReadResult::Batches { bytes, next_offset } => Found::Batches(bytes, next_offset),
             ReadResult::WouldBlock => Found::WouldBlock,
             ReadResult::Trimmed => Found::Trimmed,
@@ -87,14 +96,12 @@ impl Batches for FileRanges {
         0
     }
 
-    fn find(
-        reader: &LogReader,
-        start: Offset,
-        upper: Offset,
-        max_bytes: usize,
-        mode: ReadMode,
-    ) -> Result<Found<Self>, tidegate_storage::Error> {
-        Ok(match reader.locate(start, upper, max_bytes, mode)? {
+    fn find(reader: &LogReader, range: ReadRange, mode: ReadMode) -> Result<Found<Self>, tidegate_storage::Error> {
+        let found = match range.isolation {
+            Isolation::Committed => reader.locate_committed(range.from, range.to, range.max_bytes, mode)?,
+            Isolation::Uncommitted => reader.locate(range.from, range.to, range.max_bytes, mode)?,
+        };
+        Ok(match found {
             Located::Ranges { ranges, next_offset } => Found::Batches(Self::new(ranges), next_offset),
             Located::WouldBlock => Found::WouldBlock,
             Located::Trimmed => Found::Trimmed,
@@ -129,38 +136,31 @@ impl AsRef<[u8]> for CountedBytes {
     }
 }
 
-/// Reads batches, and the offset that follows them; `None` if `start` has been trimmed. Cached batches are read at
+/// Reads batches, and the offset that follows them; `None` if the start is trimmed. Cached batches are read at
 /// once, others on a thread that may wait for the disk.
 ///
 /// # Errors
 /// [`Error::Overloaded`] if `in_flight` has no room for the bytes; else the disk's.
 pub(crate) async fn read<T: Batches>(
     reader: &LogReader,
-    start: Offset,
-    upper: Offset,
-    max_bytes: usize,
+    range: ReadRange,
     in_flight: &Admission,
 ) -> Result<Option<(T, Offset)>, Error> {
-    let bytes_left = usize::try_from(reader.bytes_from(start)).unwrap_or(usize::MAX);
-    let mut permit = in_flight.admit(T::memory(bytes_left.min(max_bytes)))?;
-    let Some((batches, next_offset)) = find::<T>(reader, start, upper, max_bytes).await? else { return Ok(None) };
+    let bytes_left = usize::try_from(reader.bytes_from(range.from)).unwrap_or(usize::MAX);
+    let mut permit = in_flight.admit(T::memory(bytes_left.min(range.max_bytes)))?;
+    let Some((batches, next_offset)) = find::<T>(reader, range).await? else { return Ok(None) };
     // A single batch may be larger than `max_bytes`.
     permit.grow(T::memory(batches.length()).saturating_sub(permit.amount()))?;
     Ok(Some((batches.counted(permit), next_offset)))
 }
 
 /// As [`read`], for a caller that limits its memory itself.
-pub(crate) async fn find<T: Batches>(
-    reader: &LogReader,
-    start: Offset,
-    upper: Offset,
-    max_bytes: usize,
-) -> Result<Option<(T, Offset)>, Error> {
-    let mut found = T::find(reader, start, upper, max_bytes, ReadMode::Cached)?;
+pub(crate) async fn find<T: Batches>(reader: &LogReader, range: ReadRange) -> Result<Option<(T, Offset)>, Error> {
+    let mut found = T::find(reader, range, ReadMode::Cached)?;
     if matches!(found, Found::WouldBlock) {
         metrics::counter!("tidegate_cold_reads_total").increment(1);
         let reader = reader.clone();
-        found = blocking(move || T::find(&reader, start, upper, max_bytes, ReadMode::Blocking)).await?;
+        found = blocking(move || T::find(&reader, range, ReadMode::Blocking)).await?;
     }
     match found {
         Found::Batches(batches, next_offset) => Ok(Some((batches, next_offset))),

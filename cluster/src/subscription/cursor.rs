@@ -1,13 +1,16 @@
 //! The position of a subscription in one partition.
 
-use tidegate_types::Offset;
+use tidegate_types::{BatchHeader, Offset};
 
 use super::fetched::{Fetched, ReadBound};
 use super::position::StartPosition;
 use crate::error::Error;
 use crate::forward::{Leaders, Log};
 use crate::partition::{Found, PartitionOffsets};
-use crate::stored::Batches;
+use crate::stored::{Batches, ReadRange};
+
+/// The most reads in a row that find only markers and aborted records. The reader then gets the offset after them.
+const EMPTY_READS_MAX: usize = 64;
 
 /// The next offset to read in a partition.
 #[derive(Debug)]
@@ -43,25 +46,42 @@ impl Cursor {
     ) -> Result<Option<Fetched<T>>, Error> {
         let offsets = self.partition.offsets();
         // The log start is taken before the read: the records lie above it, whatever is trimmed meanwhile.
-        let before = self.without_batches(offsets);
+        let before = self.without_batches(bound, offsets);
         let end = bound.end(offsets);
-        let used_end =
-            max_offsets.and_then(|count| self.next.checked_add(count)).map_or(end, |used_end| used_end.min(end));
+        let records_end = bound.records_end(offsets);
+        let to = max_offsets.and_then(|count| self.next.checked_add(count)).map_or(end, |used_end| used_end.min(end));
+        let mut range = ReadRange { from: self.next, to, max_bytes, isolation: bound.isolation() };
 
-        let mut found = self.partition.read(self.next, used_end, max_bytes, leaders).await?;
-        // Compaction has removed the batches of these offsets.
-        if used_end < end && found.take_if(|found| found.next == self.next).is_some() {
-            found = Box::pin(self.partition.read(self.next, end, max_bytes, leaders)).await?;
+        let mut found = self.partition.read::<T>(range, leaders).await?;
+        range.to = end;
+        // Compaction has removed the batches of these offsets, or markers have taken some of them.
+        let is_short = |found: &mut Found<T>| found.next == self.next || headers(found).any(|it| it.is_control());
+        if to < end && found.take_if(is_short).is_some() {
+            found = Box::pin(self.partition.read(range, leaders)).await?;
         }
-        Ok(found.map(|Found { batches, next, is_verified }| Fetched {
-            batches,
-            is_verified,
-            next_offset: next,
-            ..before
+
+        for _ in 0..EMPTY_READS_MAX {
+            let goes_on = |next| bound == ReadBound::LastStable && range.from < next && next < records_end;
+            let Some(empty) = found.take_if(|found| goes_on(found.next) && has_only_markers(found)) else { break };
+            range.from = empty.next;
+            drop(empty);
+            found = Box::pin(self.partition.read(range, leaders)).await?;
+        }
+
+        Ok(found.map(|Found { batches, next, is_verified }| {
+            let next_offset = if next >= records_end { next.max(end) } else { next };
+            Fetched { batches, is_verified, next_offset, ..before }
         }))
     }
 
-    pub(super) fn without_batches<T: Batches>(&self, offsets: PartitionOffsets) -> Fetched<T> {
+    /// Passes the rest of the log without a read, if that has only markers and aborted records.
+    pub(super) fn pass<T: Batches>(&self, bound: ReadBound) -> Option<Fetched<T>> {
+        let offsets = self.partition.offsets();
+        let passed = Fetched { next_offset: bound.end(offsets), ..self.without_batches(bound, offsets) };
+        (bound.records_end(offsets)..passed.next_offset).contains(&self.next).then_some(passed)
+    }
+
+    pub(super) fn without_batches<T: Batches>(&self, bound: ReadBound, offsets: PartitionOffsets) -> Fetched<T> {
         Fetched {
             partition: self.partition.id().clone(),
             start: self.next,
@@ -69,9 +89,27 @@ impl Cursor {
             is_verified: false,
             next_offset: self.next,
             high_watermark: offsets.high_watermark,
+            last_stable: offsets.last_stable,
+            records_end: offsets.records_end,
+            bound,
             is_end_known: offsets.known_end().is_some(),
             log_start: self.partition.log_start(),
             leader_epoch: self.partition.epoch(),
         }
     }
+}
+
+/// The headers of batches in memory. Batches in files have none.
+fn headers<T: Batches>(found: &Found<T>) -> impl Iterator<Item = BatchHeader> {
+    let mut rest = found.batches.in_memory().map_or(&[][..], |bytes| &bytes[..]);
+    std::iter::from_fn(move || {
+        let header = BatchHeader::parse(rest).ok()?;
+        rest = rest.get(header.total_bytes()..)?;
+        Some(header)
+    })
+}
+
+fn has_only_markers<T: Batches>(found: &Found<T>) -> bool {
+    let markers = headers(found).take_while(BatchHeader::is_control);
+    markers.map(|header| header.total_bytes()).sum::<usize>() == found.batches.length()
 }

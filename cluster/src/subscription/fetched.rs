@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use tidegate_storage::Isolation;
 use tidegate_types::{LeaderEpoch, Offset, TopicPartition};
 
 use crate::error::Error;
@@ -10,20 +11,39 @@ use crate::forward::Log;
 use crate::partition::PartitionOffsets;
 
 /// Up to where records are read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ReadBound {
-    /// Records that are acknowledged.
+    /// Records that are acknowledged, also in open and aborted transactions.
     HighWatermark,
-    /// Records below the first open transaction. The same as the high watermark, as long as there are no transactions.
+    /// Records below the first open transaction, without aborted ones. Markers may be left out.
     LastStable,
     /// All records that the leader has written, for followers and coordinators. They may be lost in a crash.
     LogEnd,
 }
 
+impl From<Isolation> for ReadBound {
+    fn from(isolation: Isolation) -> Self {
+        match isolation {
+            Isolation::Committed => Self::LastStable,
+            Isolation::Uncommitted => Self::HighWatermark,
+        }
+    }
+}
+
 impl ReadBound {
+    pub(super) fn isolation(self) -> Isolation {
+        if self == Self::LastStable { Isolation::Committed } else { Isolation::Uncommitted }
+    }
+
+    /// From here to [`ReadBound::end`], a reader needs no batch.
+    pub(super) fn records_end(self, offsets: PartitionOffsets) -> Offset {
+        if self == Self::LastStable { offsets.records_end } else { self.end(offsets) }
+    }
+
     pub(super) fn end(self, offsets: PartitionOffsets) -> Offset {
         match self {
-            Self::HighWatermark | Self::LastStable => offsets.high_watermark,
+            Self::HighWatermark => offsets.high_watermark,
+            Self::LastStable => offsets.last_stable,
             Self::LogEnd => offsets.log_end,
         }
     }
@@ -39,7 +59,7 @@ pub struct FetchLimits {
     /// The time to wait for them.
     pub max_wait: Duration,
     /// The number of offsets that the caller uses in each partition. Later batches are left out, unless these offsets
-    /// have none.
+    /// have none, or have a marker.
     pub max_offsets: Option<u64>,
 }
 
@@ -55,10 +75,16 @@ pub struct Fetched<T = Bytes> {
     pub batches: T,
     /// Whether this node has checked the CRCs of the batches.
     pub is_verified: bool,
-    /// The offset that follows the last batch.
+    /// The offset of the next read. It passes markers and aborted records, also if there are no batches.
     pub next_offset: Offset,
-    /// Records below it can be read.
+    /// Records below it are acknowledged.
     pub high_watermark: Offset,
+    /// No transaction is open below this offset.
+    pub last_stable: Offset,
+    /// The offset after the last plain or committed record below `last_stable`.
+    pub records_end: Offset,
+    /// Up to where the reader gets records.
+    pub bound: ReadBound,
     /// Whether all acknowledged records are below the high watermark. A new leader with too few replicas may not know
     /// that.
     pub is_end_known: bool,
@@ -69,9 +95,14 @@ pub struct Fetched<T = Bytes> {
 }
 
 impl<T> Fetched<T> {
-    /// Whether a reader at `next` has all records that were acknowledged before this read.
+    /// Whether a reader at `next` has all records that it could get before this read.
     pub fn is_caught_up(&self, next: Offset) -> bool {
-        self.is_end_known && next >= self.high_watermark
+        self.is_end_known && next >= self.end()
+    }
+
+    /// The reader can get no record from this offset on.
+    pub fn end(&self) -> Offset {
+        if self.bound == ReadBound::LastStable { self.records_end } else { self.high_watermark }
     }
 }
 

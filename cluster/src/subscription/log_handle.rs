@@ -6,10 +6,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use tidegate_storage::Isolation;
 use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 
 use super::changes::PartitionChanges;
 use super::context::FetchContext;
+use super::fetched::ReadBound;
 use super::position::{OffsetReset, StartPosition, resolve};
 use crate::cursor::LogPosition;
 use crate::error::{Error, InvalidCursor};
@@ -18,6 +20,7 @@ use crate::metadata::history::TopicHistory;
 use crate::metadata::image::Topic;
 use crate::metadata::version;
 use crate::partition::Found;
+use crate::stored::ReadRange;
 
 /// Identifies a log for as long as each of its offsets keeps its record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -31,6 +34,8 @@ pub struct LogVersion {
     tombstone_floor: Offset,
     /// The number of holes.
     holes: usize,
+    /// Readers of committed records share nothing with other readers.
+    bound: ReadBound,
 }
 
 /// One version of a partition's log. Cheap to clone.
@@ -64,8 +69,16 @@ impl LogHandle {
             repairs,
             tombstone_floor: history.tombstone_floor(index),
             holes,
+            bound: ReadBound::LastStable,
         };
         Self { partition, context, version, history, opened_after }
+    }
+
+    /// The handle for a reader with this isolation. A new handle reads committed records.
+    #[must_use]
+    pub fn with_isolation(mut self, isolation: Isolation) -> Self {
+        self.version.bound = isolation.into();
+        self
     }
 
     /// The partition.
@@ -151,7 +164,8 @@ impl LogHandle {
         Ok(self.partition.resume_at(position.next_offset, Some(position.epoch)))
     }
 
-    /// The offsets that can be read: from the log start to the high watermark.
+    /// The offsets that can be read: from the log start to the last stable offset, or for uncommitted records to the
+    /// high watermark.
     ///
     /// # Errors
     /// [`Error::LeaderUnavailable`] if the log has another version now.
@@ -162,13 +176,14 @@ impl LogHandle {
         {
             return Err(self.explain(Error::LeaderUnavailable));
         }
-        Ok(start..offsets.high_watermark)
+        Ok(start..self.version.bound.end(offsets))
     }
 
-    /// The high watermark, if all acknowledged records are below it. A new leader with too few replicas may not know
-    /// that.
+    /// The end of [`LogHandle::readable`], if all acknowledged records are below the high watermark. A new leader with
+    /// too few replicas may not know that.
     pub fn known_end(&self) -> Option<Offset> {
-        self.partition.offsets().known_end()
+        let offsets = self.partition.offsets();
+        offsets.known_end().map(|_| self.version.bound.end(offsets))
     }
 
     /// The offset that `position` means now. An offset below the log start stays as it is, so that the reader can
@@ -188,18 +203,18 @@ impl LogHandle {
     }
 
     /// Reads up to `max_bytes` of acknowledged batches, but at least one, and the offset after them. `None` if `from`
-    /// has been deleted. A read ends before the next hole.
+    /// has been deleted. A read ends before the next hole. Aborted batches are left out, so there may be none.
     ///
     /// # Errors
     /// [`Error::Overloaded`], [`Error::TopicNotFound`], [`Error::LeaderUnavailable`], or the disk's.
     pub async fn read(&self, from: Offset, max_bytes: usize) -> Result<Option<(Bytes, Offset)>, Error> {
         let hole = self.history.holes(self.version.partition, from).iter().find(|hole| hole.start > from);
         let end = self.readable()?.end.min(hole.map_or(Offset::MAX, |hole| hole.start));
-        let found = self.partition.read::<Bytes>(from, end, max_bytes, &self.context.leaders).await;
-        // Without batches, compaction has removed all records up to the end.
-        let to_end = |Found { batches, next, .. }: Found<Bytes>| {
-            if batches.is_empty() { (batches, end.max(from)) } else { (batches, next) }
-        };
+        let range = ReadRange { from, to: end, max_bytes, isolation: self.version.bound.isolation() };
+        let found = self.partition.read::<Bytes>(range, &self.context.leaders).await;
+        // If the read has passed nothing, compaction has removed all records up to the end.
+        let to_end =
+            |Found { batches, next, .. }: Found<Bytes>| (batches, if next > from { next } else { end.max(from) });
         Ok(found.map_err(|error| self.explain(error))?.map(to_end))
     }
 

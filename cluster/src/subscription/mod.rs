@@ -48,6 +48,8 @@ pub struct Subscription {
     unchecked: BTreeSet<usize>,
     /// Cursors with bytes to read.
     readable: BTreeSet<usize>,
+    /// Cursors with only markers and aborted records ahead. They end no wait, and move with the next read.
+    passable: BTreeSet<usize>,
     /// The sum of `available` over all cursors.
     available: u64,
     /// The cursor that is read first by the next call.
@@ -86,6 +88,7 @@ impl Subscription {
             changes,
             unchecked,
             readable: BTreeSet::new(),
+            passable: BTreeSet::new(),
             available: 0,
             turn: 0,
             #[cfg(test)]
@@ -108,6 +111,7 @@ impl Subscription {
 
     /// Waits until `min_bytes` can be read in all partitions together, or `max_wait` has passed; then reads what there
     /// is. Partitions take turns. Returns one entry for each partition that was read, none if there is nothing to read.
+    /// An entry without batches has passed markers or aborted records.
     ///
     /// Cancel safe: the positions move when the call returns.
     ///
@@ -145,7 +149,7 @@ impl Subscription {
             Err(FetchError { error: Error::Draining, .. }) => None,
             fetched => fetched?.pop(),
         };
-        Ok(fetched.unwrap_or_else(|| self.cursors[0].without_batches(self.cursors[0].partition.offsets())))
+        Ok(fetched.unwrap_or_else(|| self.cursors[0].without_batches(self.bound, self.cursors[0].partition.offsets())))
     }
 
     /// Reads once, and returns one entry for each partition: first those that were read, in turn, then the others
@@ -160,7 +164,7 @@ impl Subscription {
         };
         let mut others: HashMap<_, _> = self.cursors.iter().map(|cursor| (cursor.partition.id(), cursor)).collect();
         each.iter().for_each(|fetched| _ = others.remove(&fetched.partition));
-        each.extend(others.into_values().map(|cursor| cursor.without_batches(cursor.partition.offsets())));
+        each.extend(others.into_values().map(|cursor| cursor.without_batches(self.bound, cursor.partition.offsets())));
         Ok(each)
     }
 
@@ -261,7 +265,15 @@ impl Subscription {
             cursor.next =
                 resolve(&cursor.partition, cursor.position, self.reset, end, self.context.clock.wall()).await?;
         }
-        Ok(if cursor.next < end { cursor.partition.bytes_from(cursor.next) } else { 0 })
+
+        if cursor.next < self.bound.records_end(offsets) {
+            self.passable.remove(&index);
+            return Ok(cursor.partition.bytes_from(cursor.next));
+        }
+        if cursor.next < end {
+            self.passable.insert(index);
+        }
+        Ok(0)
     }
 
     /// Reads readable partitions in turn until `max_bytes` are there, then moves their cursors.
@@ -277,7 +289,7 @@ impl Subscription {
             };
             match self.cursors[index].read::<T>(self.bound, left, limits.max_offsets, &self.context.leaders).await {
                 // Only deleted records are left below the bound. The partition is read again when it changes.
-                Ok(Some(fetched)) if fetched.batches.length() == 0 => self.set_available(index, 0),
+                Ok(Some(fetched)) if fetched.next_offset == fetched.start => self.set_available(index, 0),
                 Ok(Some(fetched)) => {
                     left = left.saturating_sub(fetched.batches.length());
                     found.push((index, fetched));
@@ -290,6 +302,9 @@ impl Subscription {
             turn = index + 1;
         }
         self.turn = turn;
+        let passable = std::mem::take(&mut self.passable).into_iter();
+        found.extend(passable.filter_map(|index| Some((index, self.cursors[index].pass(self.bound)?))));
+
         let moved = found.into_iter().map(|(index, fetched)| {
             self.cursors[index].move_to(fetched.next_offset);
             self.unchecked.insert(index);
@@ -304,6 +319,7 @@ impl Subscription {
             return FetchError { partition: None, error };
         }
         self.set_available(index, 0);
+        self.passable.remove(&index);
         let partition = &self.cursors[index].partition;
         FetchError::of(partition, self.context.explain(partition, error))
     }

@@ -6,6 +6,7 @@ use tidegate_types::{LeaderEpoch, Offset, Timestamp};
 
 use crate::error::{Error, RangeReason};
 use crate::forward::{Log, Search, Seen};
+use crate::partition::PartitionOffsets;
 
 /// Where reading starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,7 +42,7 @@ pub enum OffsetReset {
 pub enum OffsetQuery {
     /// The earliest offset.
     Earliest,
-    /// The high watermark.
+    /// The last stable offset.
     Latest,
     /// The record with the largest timestamp.
     MaxTimestamp,
@@ -54,10 +55,12 @@ pub enum OffsetQuery {
 pub struct OffsetAnswer {
     /// The first offset that the log holds.
     pub earliest: Offset,
-    /// The high watermark: records below it can be read.
+    /// The high watermark: records below it are acknowledged.
     pub latest: Offset,
     /// No transaction is open below this offset.
     pub last_stable: Offset,
+    /// The offset after the last plain or committed record below `last_stable`.
+    pub records_end: Offset,
     /// The epoch of the partition's leader.
     pub leader_epoch: LeaderEpoch,
     /// The offset that was asked for, with the timestamp of its record if there is one. `None` if no record fits, or
@@ -65,26 +68,26 @@ pub struct OffsetAnswer {
     pub answer: Option<(Offset, Option<Timestamp>)>,
 }
 
-/// Answers `query` from the records below the high watermark.
+/// Answers `query` from the plain and committed records below the last stable offset.
 ///
 /// # Errors
 /// The disk's, or [`Error::LeaderUnavailable`] if the answer depends on an end that the leader does not know.
 pub(crate) async fn answer(partition: &Log, query: Option<OffsetQuery>) -> Result<OffsetAnswer, Error> {
     let offsets = partition.offsets();
-    let latest = offsets.high_watermark;
+    let PartitionOffsets { high_watermark: latest, last_stable, records_end, .. } = offsets;
     let earliest = partition.log_start();
     let answer = match query {
         None => None,
         Some(OffsetQuery::Earliest) => Some((earliest, None)),
-        Some(OffsetQuery::Latest) => Some((latest, None)),
-        Some(OffsetQuery::MaxTimestamp) => find(partition, Search::MaxTimestamp, latest).await?,
-        Some(OffsetQuery::Timestamp(millis)) => find(partition, Search::Timestamp(millis), latest).await?,
+        Some(OffsetQuery::Latest) => Some((last_stable, None)),
+        Some(OffsetQuery::MaxTimestamp) => find(partition, Search::MaxTimestamp, last_stable).await?,
+        Some(OffsetQuery::Timestamp(millis)) => find(partition, Search::Timestamp(millis), last_stable).await?,
     };
     // The answer may be above the high watermark.
     if offsets.known_end().is_none() && query.is_some() && (query == Some(OffsetQuery::Latest) || answer.is_none()) {
         return Err(Error::LeaderUnavailable);
     }
-    Ok(OffsetAnswer { earliest, latest, last_stable: latest, leader_epoch: partition.epoch(), answer })
+    Ok(OffsetAnswer { earliest, latest, last_stable, records_end, leader_epoch: partition.epoch(), answer })
 }
 
 impl StartPosition {
@@ -114,7 +117,7 @@ pub(crate) async fn resolve(
     let requested = match position {
         StartPosition::Earliest => return Ok(log_start),
         StartPosition::Latest => return Ok(latest()),
-        StartPosition::Tail(count) => return Ok(end.saturating_sub(count).max(log_start)),
+        StartPosition::Tail(count) => return partition.tail(count, end).await,
         StartPosition::Timestamp(millis) => return first_since(partition, millis, end).await,
         StartPosition::Offset(requested) => requested,
     };

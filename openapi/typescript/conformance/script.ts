@@ -3,6 +3,7 @@
 import { LiveClient, ProblemError, SocketError } from '../live/index.js';
 import { tokens } from './tokens.js';
 import { type Cases, control, equal, fails, Fixture, next, numbered, range, type Setup, take, values } from './tools.js';
+import { transactions } from './transactions.js';
 
 const CASE_MS = 30_000;
 const from = { at: 'earliest' } as const;
@@ -358,7 +359,8 @@ export async function main(setup: Setup): Promise<void> {
     addEventListener('error', (event) => control(setup, 'end', `uncaught: ${event.message}`));
     addEventListener('unhandledrejection', (event) => control(setup, 'end', `unhandled: ${event.reason}`));
   }
-  const all = Object.entries({ ...reading, ...groups, ...sockets, ...producing, ...tokens, ...(isPage ? pages : {}) });
+  const common = { ...reading, ...groups, ...sockets, ...producing, ...transactions, ...tokens };
+  const all = Object.entries({ ...common, ...(isPage ? pages : {}) });
   const cases = all.filter(([name]) => name.includes(setup.only));
   let passed = 0;
   for (const [index, [name, run]] of cases.entries()) {

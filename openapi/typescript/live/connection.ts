@@ -1,7 +1,7 @@
 // The socket. It opens when a request needs it, pairs answers with requests, and passes other frames to their subscription.
 
 import { LiveError, ProblemError, SocketError } from './errors.js';
-import type { ClientFrame, Limits, NodeFrame, ProduceResult } from './frames.js';
+import type { ClientFrame, Limits, NodeFrame, ProducedPart, ProduceResult } from './frames.js';
 import type { Settings, Socket } from './options.js';
 import { abortable, backoffMs, report } from './retry.js';
 
@@ -12,7 +12,7 @@ export interface Route {
 }
 
 type Settle = { resolve(answer: NodeFrame): void; reject(error: LiveError): void };
-type Request = Settle & { op: string; text: string; results: ProduceResult[] };
+type Request = Settle & { op: string; text: string; results: ProduceResult[]; produced: ProducedPart[] };
 
 /** The backoff begins anew only after a socket has lasted so long. A node may accept each socket and close it at once. */
 const STABLE_MS = 5_000;
@@ -22,6 +22,7 @@ const OVERLOADED = { code: 1013, waitMs: 1_000 };
 const BROKEN = 1006;
 /** The most requests that wait for the socket, besides those of `produce`. */
 const WAITING_MAX = 4_096;
+const ANSWERS = ['ok', 'acked', 'produced', 'begun', 'stepped', 'committed', 'aborted', 'error'];
 
 export const byteLength = (text: string) => new TextEncoder().encode(text).length;
 
@@ -61,8 +62,9 @@ export class Connection {
     if (this.waiting.size >= WAITING_MAX + this.settings.produceQueue.requests) throw new LiveError('queue-full', 'too many requests');
     const id = ++this.lastId;
     const head = JSON.stringify({ ...frame, id });
-    const text = records === undefined ? head : `${head.slice(0, -1)},"records":${records}}`;
-    const request = { op: frame.op, text, results: [] };
+    const field = frame.op === 'produce' ? 'records' : 'produce';
+    const text = records === undefined ? head : `${head.slice(0, -1)},"${field}":${records}}`;
+    const request = { op: frame.op, text, results: [], produced: [] };
     const answer = new Promise<NodeFrame>((resolve, reject) => this.waiting.set(id, { ...request, resolve, reject }));
     this.flush();
     return signal ? abortable(answer, signal).finally(() => this.waiting.delete(id)) : answer;
@@ -207,9 +209,13 @@ export class Connection {
 
   private answer(id: number, frame: NodeFrame): void {
     const request = this.sent.get(id);
-    if (!request || !['ok', 'acked', 'produced', 'error'].includes(frame.op)) return;
+    if (!request || !ANSWERS.includes(frame.op)) return;
     if (frame.op === 'produced') {
       frame.results = request.results = request.results.concat(frame.results);
+      if (frame.more) return;
+    }
+    if (frame.op === 'stepped' || frame.op === 'committed') {
+      frame.produced = request.produced = request.produced.concat(frame.produced);
       if (frame.more) return;
     }
     this.sent.delete(id);

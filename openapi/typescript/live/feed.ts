@@ -19,6 +19,8 @@ export abstract class Feed implements AsyncIterable<Item> {
   protected buffer: Item[] = [];
   protected readonly stop = new AbortController();
   protected attaching?: Promise<void>;
+  /** The next item waits for this, because its acknowledgement would cover the item of the commit. */
+  protected committing?: Promise<unknown>;
   private readonly window: Credit;
   private readonly encoding: string;
   private readonly items = this.iterate();
@@ -84,9 +86,10 @@ export abstract class Feed implements AsyncIterable<Item> {
     try {
       while (!signal.aborted) {
         const item = this.buffer[0];
-        if (this.attaching) {
+        const call = this.attaching ?? this.committing;
+        if (call) {
           // Its caller gets the error.
-          await this.attaching.catch(() => {});
+          await call.catch(() => {});
         } else if (item) {
           if (item.op === 'records' && settings.fetchOmitted) await fetchOmitted(settings, item, this.encoding, signal);
           if (item !== this.buffer[0]) continue;
@@ -207,7 +210,7 @@ export abstract class Feed implements AsyncIterable<Item> {
     this.onClose(this);
   }
 
-  private reset(): void {
+  protected reset(): void {
     this.release();
     this.buffer = [];
   }

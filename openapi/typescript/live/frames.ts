@@ -43,9 +43,23 @@ export type JoinFields = ReadFields & {
   session_timeout_ms?: number;
   max_poll_interval_ms?: number;
 };
-export type ProduceFields = { partition?: number; idempotency_key?: string; timeout_ms?: number };
+export type ProduceFields = {
+  partition?: number;
+  expected_offset?: number;
+  idempotency_key?: string;
+  timeout_ms?: number;
+};
 
-/** The connection adds the `id`, and the `records` of `produce`. */
+export type Part = { topic: string; partition?: number; expected_offset?: number; records: NewRecord[] };
+export type GroupOffsets = {
+  id: string;
+  offsets: (Partition & { next_offset: number; expected_next_offset?: number })[];
+};
+type MemberProgress = { sub: number; from_cursor: string; cursor: string };
+export type BeginFields = { timeout_ms?: number; transactional_id?: string; epoch?: number };
+export type ExecuteFields = BeginFields & { idempotency_key?: string };
+
+/** The connection adds the `id`, the `records` of `produce`, and the parts of `execute` and `step`. */
 export type ClientFrame =
   | { op: 'hello'; client?: string; max_message_bytes?: number; token?: string }
   | { op: 'auth'; token: string }
@@ -56,6 +70,11 @@ export type ClientFrame =
   | { op: 'pause' | 'resume' | 'unsubscribe'; sub: number }
   | { op: 'seek'; sub: number; to: Start }
   | ({ op: 'produce'; topic: string } & ProduceFields)
+  | ({ op: 'execute'; group?: GroupOffsets | MemberProgress } & ExecuteFields)
+  | ({ op: 'begin' } & BeginFields)
+  | { op: 'step'; transaction_id: string; step: number; group?: GroupOffsets }
+  | { op: 'commit'; transaction_id: string; steps: number }
+  | { op: 'abort'; transaction_id: string }
   | { op: 'ping' | 'pong' };
 
 type Position = { sub?: number; cursor: string };
@@ -83,11 +102,27 @@ export type Item = Records | CaughtUp | Gap | Assign | Progress;
 
 export type ProduceResult = { partition: number; offset?: number; timestamp?: number };
 export type Produced = { op: 'produced'; id: number; results: ProduceResult[]; more?: boolean; durability: string; duplicate: boolean };
+export type ProducedPart = { topic: string; results: ProduceResult[] };
+type Parts = { id: number; produced: ProducedPart[]; more?: boolean };
+export type Begun = { op: 'begun'; id: number; transaction_id: string; expires_at: number };
+export type Stepped = Parts & { op: 'stepped' };
+export type Committed = Parts & {
+  op: 'committed';
+  transaction_id: string;
+  visible: boolean;
+  durability: string;
+  duplicate: boolean;
+};
+export type Aborted = { op: 'aborted'; id: number; transaction_id: string; reason: string };
 export type Limits = { max_frame_bytes: number; in_flight: number };
 
 export type NodeFrame =
   | Exclude<Item, Progress>
   | Produced
+  | Begun
+  | Stepped
+  | Committed
+  | Aborted
   | { op: 'ready'; limits: Limits }
   | { op: 'ok'; id?: number; sub?: number; cursor?: string }
   | { op: 'acked'; id?: number; sub: number }

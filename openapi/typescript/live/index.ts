@@ -1,19 +1,20 @@
-// The live client of Tidegate for browsers and Node: subscriptions, groups and producing on one WebSocket.
+// The live client of Tidegate for browsers and Node: subscriptions, groups, producing and transactions on one socket.
 
 import { Connection } from './connection.js';
 import { LiveError } from './errors.js';
 import { Feed } from './feed.js';
-import type { NewRecord, Produced, SubscribeFields } from './frames.js';
+import type { BeginFields, Begun, Committed, ExecuteFields, NewRecord, Produced, SubscribeFields } from './frames.js';
 import { type JoinOptions, Member } from './member.js';
 import { type Options, settle } from './options.js';
 import { type ProduceOptions, Producer } from './producer.js';
 import { Subscription } from './subscription.js';
+import { execute, type Step, Transaction } from './transaction.js';
 
 export { LiveError, ProblemError, SocketError } from './errors.js';
 export type * from './frames.js';
 export type { Socket } from './options.js';
 export type { TokenSource } from './token.js';
-export type { JoinOptions, Member, Options, ProduceOptions, Subscription };
+export type { JoinOptions, Member, Options, ProduceOptions, Step, Subscription, Transaction };
 
 export class LiveClient {
   private readonly connection: Connection;
@@ -42,6 +43,17 @@ export class LiveClient {
    */
   produce(topic: string, records: NewRecord[], options: ProduceOptions = {}): Promise<Produced> {
     return this.producer.produce(topic, records, options);
+  }
+
+  /** Commits a whole step once, after those of earlier calls. Its outcome is unknown in the same cases as above. */
+  execute(step: Step, options: ExecuteFields = {}): Promise<Committed> {
+    return execute(this.producer, step, options);
+  }
+
+  /** Begins a long transaction. */
+  async begin(options: BeginFields = {}): Promise<Transaction> {
+    const begun = await this.producer.send<Begun>({ ...options, op: 'begin' });
+    return new Transaction(this.producer, begun.transaction_id);
   }
 
   /** Ends all subscriptions, leaves the groups, and closes the socket. Calls without an answer fail with `closed`. */

@@ -3,11 +3,14 @@
 import type { Connection } from './connection.js';
 import { isRetryable, LiveError, SocketError } from './errors.js';
 import { Feed, NO_CREDIT } from './feed.js';
-import type { Item, JoinFields } from './frames.js';
-import { randomId } from './retry.js';
+import type { Item, JoinFields, Part, Records } from './frames.js';
+import { randomId, retry } from './retry.js';
 
 /** With `auto` (the default), an item is acknowledged when the program asks for the next one. */
 export type JoinOptions = JoinFields & { ack?: 'auto' | 'manual' };
+
+/** The records of an item are done already, or may belong to another member. */
+const STALE_CODES = ['offset-changed', 'unknown-member', 'fenced-member-epoch', 'partition-not-assigned'];
 
 export class Member extends Feed {
   readonly id: string;
@@ -20,6 +23,9 @@ export class Member extends Feed {
   private deliveredRank = 0;
   private ackedRank = 0;
   private expiries = 0;
+  private deliveredCursor = '';
+  /** The item that the program has now, with the cursor before it, until its commit begins. */
+  private held?: { item: Item; from_cursor: string };
 
   constructor(connection: Connection, readonly group: string, { ack, ...fields }: JoinOptions, onClose: (feed: Feed) => void) {
     super(connection, fields, onClose);
@@ -50,6 +56,45 @@ export class Member extends Feed {
     return expiries === this.expiries;
   }
 
+  /**
+   * Commits the present item and its results in one transaction. Returns `false` if that is not confirmed. Then, and
+   * after an error, the member joins again and continues where the group is. So each result is written once.
+   */
+  commit(item: Records, results: Part[]): Promise<boolean> {
+    const { held } = this;
+    if (held?.item !== item) return Promise.reject(new TypeError('only the present item can be committed, and once'));
+
+    // No `ack` may commit the item without its results.
+    this.held = undefined;
+    this.ranks.delete(item);
+    const committed = this.transact(item, held.from_cursor, results).finally(() => (this.committing = undefined));
+    this.committing = committed;
+    return committed;
+  }
+
+  private async transact({ sub, cursor }: Records, from_cursor: string, results: Part[]): Promise<boolean> {
+    const { connection, stop } = this;
+    const idempotency_key = randomId();
+    try {
+      const parts = connection.settings.stringify(results.filter((part) => part.records.length > 0));
+      await retry(connection.settings, stop.signal, () => {
+        if (sub === undefined || sub !== this.sub) throw new LiveError('unknown-member', 'the member is detached');
+        const group = { sub, from_cursor, cursor };
+        return connection.request({ op: 'execute', group, idempotency_key }, stop.signal, parts);
+      });
+    } catch (error) {
+      const isStale = sub !== this.sub || (error instanceof LiveError && STALE_CODES.includes(error.code));
+      this.expire(error);
+      this.reset();
+      if (isStale) return false;
+      throw error;
+    }
+
+    this.ackedRank = this.deliveredRank;
+    this.cursor = cursor;
+    return true;
+  }
+
   protected async open(sub: number): Promise<void> {
     const { fields, group, id: member_id, cursor } = this;
     this.ranks = new WeakMap();
@@ -62,9 +107,12 @@ export class Member extends Feed {
 
   protected delivered(item: Item): void {
     this.ranks.set(item, ++this.deliveredRank);
+    this.held = { item, from_cursor: this.deliveredCursor };
+    this.deliveredCursor = item.cursor;
   }
 
   protected override processed(item: Item): void {
+    this.held = undefined;
     const cursor = this.isManual ? undefined : this.advance(item);
     if (cursor !== undefined && this.sub !== undefined) this.connection.send({ op: 'ack', sub: this.sub, cursor });
   }

@@ -26,7 +26,7 @@ export interface Options {
   fetchOmitted?: boolean;
   /** Parses a text that contains records. Only their values are taken from the result, so offsets stay numbers. */
   parse?: (text: string) => unknown;
-  /** Writes the records of `produce` as JSON. */
+  /** Writes the records of `produce`, and the parts of a transaction, as JSON. */
   stringify?: (records: unknown) => string | undefined;
   /** The first and the longest wait before a retry, in ms. The defaults are 100 and 10,000. */
   backoff?: { minMs: number; maxMs: number };

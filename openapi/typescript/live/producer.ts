@@ -2,7 +2,7 @@
 
 import { byteLength, type Connection } from './connection.js';
 import { LiveError } from './errors.js';
-import type { ClientFrame, NewRecord, Produced, ProduceFields } from './frames.js';
+import type { ClientFrame, NewRecord, NodeFrame, Produced, ProduceFields } from './frames.js';
 import { abortable, randomId, retry } from './retry.js';
 
 /** With `ordered: false`, a request does not wait for the answers to earlier ones. A retry can then change their order. */
@@ -11,19 +11,24 @@ export type ProduceOptions = ProduceFields & { ordered?: boolean };
 export class Producer {
   private readonly pending = new Set<AbortController>();
   private pendingBytes = 0;
-  /** For each topic with ordered requests: the end of the last one. */
+  /** For each queue of ordered requests: the end of the last one. */
   private readonly tails = new Map<string, Promise<void>>();
 
   constructor(private readonly connection: Connection) {}
 
   async produce(topic: string, records: NewRecord[], { ordered = true, ...fields }: ProduceOptions): Promise<Produced> {
+    const idempotency_key = fields.idempotency_key ?? randomId();
+    return this.send({ ...fields, op: 'produce', topic, idempotency_key }, ordered ? topic : undefined, records);
+  }
+
+  /** Repeats a frame until it is answered, after the earlier ones of its `queue`. `content` has records or parts. */
+  async send<Answer extends NodeFrame>(frame: ClientFrame, queue?: string, content?: unknown[]): Promise<Answer> {
     const { settings } = this.connection;
-    const json = settings.stringify(records) ?? '[]';
-    const bytes = byteLength(json);
+    const json = content && (settings.stringify(content) ?? '[]');
+    const bytes = byteLength(json ?? '');
     if (this.pending.size >= settings.produceQueue.requests || this.pendingBytes + bytes > settings.produceQueue.bytes) {
       throw new LiveError('queue-full', 'wait for the answers to earlier records', this.pending.size > 0);
     }
-    const frame: ClientFrame = { ...fields, op: 'produce', topic, idempotency_key: fields.idempotency_key ?? randomId() };
     const stop = new AbortController();
     const expire = () => stop.abort(new LiveError('timeout', 'no answer has come in time; the records may be written'));
     const timer = setTimeout(expire, settings.timeoutMs);
@@ -37,7 +42,7 @@ export class Producer {
     this.pending.add(stop);
     this.pendingBytes += bytes;
     try {
-      return (await abortable(ordered ? this.inTurn(topic, send) : send(), stop.signal)) as Produced;
+      return (await abortable(queue === undefined ? send() : this.inTurn(queue, send), stop.signal)) as Answer;
     } finally {
       clearTimeout(timer);
       this.pending.delete(stop);
@@ -49,14 +54,14 @@ export class Producer {
     for (const stop of this.pending) stop.abort(error);
   }
 
-  /** The node can refuse one request as `overloaded` and write the next. So a topic has one request in flight. */
-  private inTurn<T>(topic: string, send: () => Promise<T>): Promise<T> {
-    const answer = this.tails.get(topic)?.then(send) ?? send();
+  /** The node can refuse one request as `overloaded` and write the next. So a queue has one request in flight. */
+  private inTurn<T>(queue: string, send: () => Promise<T>): Promise<T> {
+    const answer = this.tails.get(queue)?.then(send) ?? send();
     const forget = () => {
-      if (this.tails.get(topic) === tail) this.tails.delete(topic);
+      if (this.tails.get(queue) === tail) this.tails.delete(queue);
     };
     const tail = answer.then(forget, forget);
-    this.tails.set(topic, tail);
+    this.tails.set(queue, tail);
     return answer;
   }
 }

@@ -18,6 +18,9 @@
 //! one begins, the log's end never moves, and a reader finds a batch after every offset. Offsets may be missing within
 //! a compacted segment. An entry in `cleaner-offset-checkpoint` records this before the first such segment is
 //! installed; in a log without this entry, missing offsets still count as damage.
+//!
+//! A run ends at the last stable offset. Aborted records replace no key, and go. Committed batches lose their
+//! transactional bit, and markers go. Segments are installed oldest first, so no batch outlives a marker that it needs.
 
 mod interrupted;
 mod keep_rule;

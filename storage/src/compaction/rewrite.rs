@@ -18,6 +18,7 @@ use crate::segment::cache::OpenSegment;
 use crate::segment::disk::{Disk, FreeSpaceGuard};
 use crate::segment::manifest::ManifestEntry;
 use crate::segment::{ActiveSegment, IndexFiles, Segment};
+use crate::transactions::{AbortedBatches, AbortedList};
 
 /// Bytes that are collected before a write.
 const WRITE_BYTES: usize = 1 << 20;
@@ -33,6 +34,8 @@ pub struct Compacted {
     pub(crate) indexes: IndexFiles,
     /// The path of the file until it is installed.
     pub(crate) path: PathBuf,
+    /// No batch below this offset belongs to a transaction any more.
+    pub(crate) cleaned_end: Offset,
     /// The last record that it lacks although no later one has replaced it.
     pub last_removal: Option<Removal>,
 }
@@ -84,6 +87,7 @@ pub(crate) fn rewrite(
     LogDirectory { disk, directory }: &LogDirectory,
     group: &[Arc<Segment>],
     rule: &KeepRule,
+    aborted: &AbortedList,
     horizon: Timestamp,
     index_interval_bytes: u64,
     pace: &RateLimiter,
@@ -105,21 +109,9 @@ pub(crate) fn rewrite(
     for segment in group {
         let opened = segment.open()?;
         pins.push(Arc::clone(&opened));
+        let aborted = aborted.batches_in(segment.offsets());
         let went_through = each_batch(segment, &opened, pace, &mut |batch| {
-            let header = &batch.header;
-            let left = if header.first_offset() >= rule.end || header.is_control() {
-                Retained::Whole
-            } else {
-                let keeps = |record: &Record<'_>| {
-                    let stays = rule.keeps(record, header.delete_horizon());
-                    if !stays && (record.key.is_none() || rule.is_latest(record)) {
-                        last_removal =
-                            Some(Removal { epoch: LeaderEpoch::new(header.leader_epoch), offset: record.offset });
-                    }
-                    stays
-                };
-                batch.retain(horizon, keeps).map_err(ScanError::Batch)?
-            };
+            let left = retained(batch, rule, &aborted, horizon, &mut last_removal).map_err(ScanError::Batch)?;
             // This batch follows the removed one, which is therefore not the last of the group and can go, even if it
             // had no records.
             is_changed |= dropped.is_some();
@@ -134,7 +126,7 @@ pub(crate) fn rewrite(
                     writer.put(&batch)?;
                 }
                 Retained::Nothing => {
-                    is_changed |= header.record_count > 0;
+                    is_changed |= batch.header.record_count > 0;
                     dropped = Some(batch.clone());
                 }
             }
@@ -165,8 +157,39 @@ pub(crate) fn rewrite(
         manifest_entry,
         indexes,
         path,
+        cleaned_end: end.min(rule.end),
         last_removal,
     }))
+}
+
+/// What stays of a batch. No reader has got an aborted record, so its removal does not count for `last_removal`.
+fn retained(
+    batch: &StoredBatch,
+    rule: &KeepRule,
+    aborted: &AbortedBatches,
+    horizon: Timestamp,
+    last_removal: &mut Option<Removal>,
+) -> Result<Retained, BatchError> {
+    let header = &batch.header;
+    if header.first_offset() >= rule.end || header.is_control() && !header.is_marker() {
+        return Ok(Retained::Whole);
+    }
+    if aborted.hides(header) {
+        return Ok(Retained::Nothing);
+    }
+
+    let keeps = |record: &Record<'_>| {
+        let stays = rule.keeps(record, header.delete_horizon());
+        if !stays && (record.key.is_none() || rule.is_latest(record)) {
+            *last_removal = Some(Removal { epoch: LeaderEpoch::new(header.leader_epoch), offset: record.offset });
+        }
+        stays
+    };
+    Ok(match batch.retain(horizon, keeps)? {
+        Retained::Whole if header.is_transactional() => Retained::Rewritten(batch.without_transaction()),
+        Retained::Rewritten(rest) => Retained::Rewritten(rest.without_transaction()),
+        left => left,
+    })
 }
 
 struct Writer<'a> {

@@ -16,7 +16,8 @@ use crate::Error;
 use crate::files::checkpoint::CheckpointEntry;
 use crate::files::segment_files::{CLEANED, file_name, remove_if_there};
 use crate::segment::Segment;
-use crate::segment::list::SegmentList;
+use crate::segment::list::{Outcomes, SegmentList};
+use crate::transactions::AbortedList;
 
 /// Compacts one log. [`crate::PartitionLog::compactor`] creates it, and [`crate::PartitionLog::install`] installs the
 /// compacted segments.
@@ -32,7 +33,7 @@ pub struct Compactor {
 pub struct CompactionRun {
     /// The topic's configs.
     pub policy: CompactionPolicy,
-    /// Only records below this offset are compacted.
+    /// Only records below this offset are compacted. With transactions it is the last stable offset.
     pub high_watermark: Offset,
     /// The current time.
     pub now: Moment,
@@ -122,16 +123,22 @@ impl Compactor {
         truncations: u64,
         install: &mut dyn FnMut(Compacted) -> Result<bool, Error>,
     ) -> Result<CompactionResult, Error> {
+        let Outcomes { aborted, decided_end, generation } = self.shared.outcomes();
         let segments = self.shared.segments.load_full();
+        if self.shared.transactions.read().generation != generation {
+            return Ok(CompactionResult::Cancelled);
+        }
+
+        let bound = round.high_watermark.min(decided_end);
         let facts = facts(&segments);
-        let end = plan::compactable(&facts, round.high_watermark, self.shared.clock.time(round.now), &round.policy);
+        let end = plan::compactable(&facts, bound, self.shared.clock.time(round.now), &round.policy);
         let first_dirty = self.first_dirty(&facts);
         let dirty = plan::dirty(&facts, end, first_dirty);
         if dirty.is_empty() {
             return Ok(CompactionResult::Done(CompactionReport::nothing(first_dirty)));
         }
         let pace = RateLimiter::new(Arc::clone(&round.stop), round.io_bytes_per_second);
-        let Some(rule) = map_keys(&segments, dirty, first_dirty, round, &pace)? else {
+        let Some(rule) = map_keys(&segments, dirty, first_dirty, &aborted, round, &pace)? else {
             return Ok(CompactionResult::Cancelled);
         };
         if self.note.find().is_none() {
@@ -144,7 +151,8 @@ impl Compactor {
         let touched = facts[..end].partition_point(|segment| segment.base < rule.end);
         for group in plan::groups(&facts, touched, &round.policy) {
             let group = &segments[group];
-            let written = rewrite(&self.home, group, &rule, horizon, round.policy.index_interval_bytes, &pace);
+            let written =
+                rewrite(&self.home, group, &rule, &aborted, horizon, round.policy.index_interval_bytes, &pace);
             let done = match written {
                 Ok(RewriteResult::Compacted(compacted)) => self.install(compacted, group, &mut report, install),
                 Ok(RewriteResult::Same) => self.clear(group).map(|()| true),
@@ -243,6 +251,7 @@ fn map_keys(
     segments: &[Arc<Segment>],
     dirty: Range<usize>,
     first_dirty: Offset,
+    aborted: &AbortedList,
     round: &CompactionRun,
     pace: &RateLimiter,
 ) -> Result<Option<KeepRule>, Error> {
@@ -250,9 +259,10 @@ fn map_keys(
     let latest = KeyMap::new(round.map_bytes, end.since(first_dirty), &round.seed);
     let mut rule = KeepRule { latest, end, now: round.now.wall, tombstones_from: round.policy.tombstones_from };
     for segment in &segments[dirty] {
+        let aborted = aborted.batches_in(segment.offsets());
         let walk = each_batch(segment, &*segment.open()?, pace, &mut |batch| {
             let header = &batch.header;
-            if header.last_offset() < first_dirty || header.is_control() {
+            if header.last_offset() < first_dirty || aborted.hides(header) {
                 return Ok(ControlFlow::Continue(()));
             }
             // Of a partly trimmed batch, only the rest counts.

@@ -179,6 +179,11 @@ impl CheckpointEntry {
         self.checkpoint.find(&self.partition)
     }
 
+    /// As [`CheckpointEntry::find`], but `None` while the checkpoint is in use. Never waits.
+    pub(crate) fn try_find(&self) -> Option<Offset> {
+        self.checkpoint.offsets.try_lock()?.get(&self.partition).copied()
+    }
+
     /// The entry's offset; [`Offset::ZERO`] if there is no entry.
     pub(crate) fn get(&self) -> Offset {
         self.checkpoint.get(&self.partition)

@@ -32,7 +32,18 @@ pub(crate) fn parse_file_name_of(name: &str, suffix: &str) -> Option<Offset> {
 pub(crate) fn parse_any_file_name(name: &str) -> Option<Offset> {
     base_of(
         name,
-        &["log", "index", "index.tmp", "timeindex", "timeindex.tmp", "txnindex", "snapshot", "log.cleaned", "log.swap"],
+        &[
+            "log",
+            "index",
+            "index.tmp",
+            "timeindex",
+            "timeindex.tmp",
+            "txnindex",
+            "txnindex.tmp",
+            "snapshot",
+            "log.cleaned",
+            "log.swap",
+        ],
     )
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tidegate_types::{Moment, Offset, StoredBatch, Timestamp, TopicId, TopicPartition};
 
+use super::abort_index;
 use super::finding::{Finding, Kind};
 use super::small_file::{SmallFile, read};
 use crate::Error;
@@ -23,6 +24,7 @@ use crate::segment::batch_scan::scan;
 use crate::segment::index::{IndexEntry, OffsetIndex};
 use crate::segment::manifest;
 use crate::segment::time_index::TimeIndex;
+use crate::transactions::{AbortedTransaction, OpenTransaction};
 
 /// Passes every batch of a `.log` file and its position to `show`. Returns the damage after the last good batch, if
 /// there is any.
@@ -62,6 +64,10 @@ pub enum DumpEntry {
         /// The last offset of the first batch with this timestamp.
         offset: u64,
     },
+    /// In `.txnindex`.
+    Aborted(AbortedTransaction),
+    /// In `.idempotency`: a transaction without a marker.
+    Open(OpenTransaction),
     /// In `segment-checkpoint`.
     Segment {
         /// The segment's first offset.
@@ -163,6 +169,7 @@ fn show_journal<E>(
 enum Format {
     Index,
     TimeIndex,
+    Aborted,
     Segments,
     Epochs,
     Snapshot,
@@ -182,6 +189,7 @@ fn format_of(path: &Path) -> Option<Format> {
         name if parse_file_name_of(name, kafka_snapshot::SUFFIX).is_some() => Some(Format::Snapshot),
         name if parse_file_name_of(name, state_file::SUFFIX).is_some() => Some(Format::Kept),
         name if name.ends_with(".timeindex") => Some(Format::TimeIndex),
+        name if name.ends_with(".txnindex") => Some(Format::Aborted),
         name if name.ends_with(".index") => Some(Format::Index),
         _ => None,
     }
@@ -230,6 +238,7 @@ pub fn show<E>(
                 DumpEntry::TimeIndex { timestamp, offset: base + u64::from(u32::from_be_bytes([i, j, k, l])) }
             },
         ),
+        Some(Format::Aborted) => aborts(io, path, visit),
         Some(Format::Segments) => all(io, path, Kind::SegmentCheckpoint, visit, manifest::parse, |known| {
             known.iter().map(segment_entry).collect()
         }),
@@ -243,12 +252,7 @@ pub fn show<E>(
         Some(Format::Snapshot) => all(io, path, Kind::Producers, visit, kafka_snapshot::decode, |producers| {
             producers.iter().filter_map(|(id, known)| last_of(*id, known)).collect()
         }),
-        Some(Format::Kept) => all(io, path, Kind::Producers, visit, decode_kept, |kept| {
-            kept.producers()
-                .filter_map(|(id, known)| last_of(id, known))
-                .chain(kept.all_keys().into_iter().map(DumpEntry::Key))
-                .collect()
-        }),
+        Some(Format::Kept) => all(io, path, Kind::Producers, visit, decode_kept, kept_entries),
         Some(Format::Partition) => all(io, path, Kind::PartitionMetadata, visit, parse_topic_id, |topic| {
             vec![DumpEntry::Partition { topic: *topic }]
         }),
@@ -257,6 +261,24 @@ pub fn show<E>(
         }),
         Some(Format::Properties) | None => properties(io, path, visit),
     }
+}
+
+fn aborts<E>(
+    io: &dyn Io,
+    path: &Path,
+    visit: &mut dyn FnMut(&DumpEntry) -> Result<(), E>,
+) -> Result<Result<Option<Finding>, E>, Error> {
+    Ok(match abort_index::read(io, path)?.value() {
+        Some(entries) => entries.iter().try_for_each(|entry| visit(&DumpEntry::Aborted(*entry))).map(|()| None),
+        None => Ok(Some(Finding::damage(Kind::TransactionIndex, path, 0, "an entry is cut short or malformed"))),
+    })
+}
+
+fn kept_entries(kept: &ProducerState) -> Vec<DumpEntry> {
+    let mut entries: Vec<_> = kept.producers().filter_map(|(id, known)| last_of(id, known)).collect();
+    entries.extend(kept.transactions.read().all_open().map(DumpEntry::Open));
+    entries.extend(kept.all_keys().into_iter().map(DumpEntry::Key));
+    entries
 }
 
 fn segment_entry(known: &manifest::ManifestEntry) -> DumpEntry {

@@ -38,6 +38,8 @@ pub enum Kind {
     Index,
     /// `.timeindex`.
     TimeIndex,
+    /// `.txnindex`.
+    TransactionIndex,
     /// `segment-checkpoint`.
     SegmentCheckpoint,
     /// `leader-epoch-checkpoint`, or a batch that contradicts it.
@@ -65,6 +67,7 @@ impl Kind {
             Self::TornTail => "torn-tail",
             Self::Index => "index",
             Self::TimeIndex => "time-index",
+            Self::TransactionIndex => "transaction-index",
             Self::SegmentCheckpoint => "segment-checkpoint",
             Self::LeaderEpoch => "leader-epoch",
             Self::Producers => "producers",

@@ -3,7 +3,7 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | `segment`, `index_entries` | checks one segment and its indexes |
+//! | `segment`, `index_entries`, `abort_index` | checks one segment and its indexes |
 //! | `partition`, `small_file`, `checkpoint_files` | checks one partition: its segments and its small files |
 //! | `segment_paths` | lists the segments as the next start would find them |
 //! | `finding` | what a check reports |
@@ -17,6 +17,7 @@
 //! *Damage* is data that is lost or wrong. A *note* is something that the next start corrects: a lost index, a lost
 //! checkpoint that only saves time, or an incomplete write that was never acknowledged.
 
+mod abort_index;
 mod checkpoint_files;
 mod data_directory;
 pub mod dump;

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use tidegate_types::{LeaderEpoch, Offset, TopicId, TopicPartition};
 
+use super::abort_index::TransactionCheck;
 use super::checkpoint_files::CheckpointFiles;
 use super::dump::decode_kept;
 use super::finding::{Finding, Kind, Summary};
@@ -174,6 +175,8 @@ impl PartitionCheck {
         // The start reads lost leader epochs from all batches.
         let is_read = !has_epochs && self.known().iter().any(|known| known.end > start);
 
+        let mut transactions = TransactionCheck::default();
+        let mut is_whole = true;
         for (place, (base, path)) in files.iter().enumerate() {
             let has_indexes = path.extension().is_some_and(|extension| extension == "log");
             let known = self.known().iter().find(|known| known.base == *base && has_indexes);
@@ -191,7 +194,15 @@ impl PartitionCheck {
                     epochs: self.epochs.value(),
                     is_read,
                 },
+                &mut transactions,
             )?;
+            // After damage, the batches do not tell which transactions are open.
+            is_whole &= seen.damage.is_none();
+            if is_whole && has_indexes {
+                let is_active = place + 1 == files.len();
+                self.summary.notes.extend(transactions.check(io, path, *base..seen.valid.end, is_active)?);
+            }
+
             let summary = &mut self.summary;
             summary.segments += 1;
             summary.batches += seen.valid.batches;

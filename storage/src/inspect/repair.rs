@@ -280,7 +280,7 @@ impl RepairRun<'_> {
 
     fn move_aside(&mut self, file: &Path) -> Result<(), Error> {
         let aside = self.aside()?;
-        let indexes = ["index", "timeindex"].map(|suffix| file.with_extension(suffix));
+        let indexes = ["index", "timeindex", "txnindex"].map(|suffix| file.with_extension(suffix));
         let beside = indexes.iter().filter(|_| file.extension().is_some_and(|extension| extension == "log"));
         for from in [file].into_iter().chain(beside.map(PathBuf::as_path)) {
             match self.io().rename(from, &aside.join(from.file_name().unwrap_or_default())) {

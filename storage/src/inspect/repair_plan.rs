@@ -25,6 +25,7 @@ use super::small_file::SmallFile;
 use crate::files::leader_epochs::{self, LeaderEpochs};
 use crate::files::segment_files::file_name;
 use crate::segment::manifest::{self, ManifestEntry};
+use crate::transactions::OpenTransaction;
 
 /// An action of a repair.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -170,6 +171,9 @@ pub struct RepairPlan {
     pub actions: Vec<RepairAction>,
     /// Records that the log loses.
     pub lost: Option<DataLoss>,
+    /// Transactions that have records before the lost ones, and no marker there. The node aborts those that have
+    /// ended, even if other partitions have committed them.
+    pub unfinished: Vec<OpenTransaction>,
     /// Bytes that are removed from the log.
     pub aside_bytes: u64,
     /// Damage that stays, and why.
@@ -214,6 +218,9 @@ pub(super) fn plan(check: &PartitionCheck, cut_all: bool) -> RepairPlan {
     let begin = begin(check, &mut parts);
     plan.end = begin.or(parts.end);
     plan.lost = lost(check, &parts, plan.end);
+    if let Some(last) = parts.kept.last().filter(|last| plan.lost.is_some_and(|lost| lost.first >= last.valid.end)) {
+        plan.unfinished.clone_from(&last.open);
+    }
     let log = |seen: &SegmentCheck| check.directory.join(file_name(seen.base, "log"));
     plan.actions.extend(check.bad_swaps.iter().map(|file| RepairAction::Move { file: file.clone() }));
     let settle = plan.actions.len();

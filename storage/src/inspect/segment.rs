@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use tidegate_types::{BatchHeader, LeaderEpoch, Offset, StoredBatch, limits};
 
+use super::abort_index::TransactionCheck;
 use super::finding::{Finding, Kind};
 use super::index_entries::{Entries, IndexError, read_index};
 use crate::Error;
@@ -14,6 +15,7 @@ use crate::segment::batch_scan::{Damage, check_next, scan, written_behind};
 use crate::segment::index::{IndexEntry, OffsetIndex};
 use crate::segment::manifest::ManifestEntry;
 use crate::segment::time_index::{TimeEntry, TimeIndex};
+use crate::transactions::OpenTransaction;
 
 /// What is known of a segment before it is read.
 #[derive(Debug, Clone, Copy)]
@@ -62,6 +64,8 @@ pub(super) struct SegmentCheck {
     /// The leader epochs in the batches, each with its first offset; `None` if they do not ascend, or if there are too
     /// many.
     pub(super) epochs: Option<Vec<(LeaderEpoch, Offset)>>,
+    /// The transactions that are open after the last good batch.
+    pub(super) open: Vec<OpenTransaction>,
     pub(super) findings: Vec<Finding>,
 }
 
@@ -113,12 +117,17 @@ const EPOCHS_MAX: usize = 65_536;
 ///
 /// # Errors
 /// [`Error::Io`].
-pub(super) fn check_segment(io: &dyn Io, expected: SegmentExpectation<'_>) -> Result<SegmentCheck, Error> {
+pub(super) fn check_segment(
+    io: &dyn Io,
+    expected: SegmentExpectation<'_>,
+    transactions: &mut TransactionCheck,
+) -> Result<SegmentCheck, Error> {
     let path = expected.path;
     let file = io.open(path).map_err(Error::io("open", path))?;
     let length = file.len().map_err(Error::io("read the length of", path))?;
     let mut segment = SegmentScan::new(io, expected)?;
-    let damage = match scan(file.as_ref(), 0, &mut |position, batch| segment.batch(position, batch)) {
+    let mut visit = |position, batch: &StoredBatch| segment.batch(position, batch).map(|()| transactions.note(batch));
+    let damage = match scan(file.as_ref(), 0, &mut visit) {
         // A failing disk is damage, not an error of the check.
         Err(error) => Some(format!("it cannot be read: {error}")),
         Ok(damage) => damage,
@@ -130,7 +139,8 @@ pub(super) fn check_segment(io: &dyn Io, expected: SegmentExpectation<'_>) -> Re
     });
     let behind =
         stop.as_ref().and_then(|_| valid_end_after(file.as_ref(), segment.valid.bytes, length, segment.valid.end));
-    Ok(segment.finish(length, stop, behind, has_header(file.as_ref(), 0)))
+    let check = segment.finish(length, stop, behind, has_header(file.as_ref(), 0));
+    Ok(SegmentCheck { open: transactions.open(), ..check })
 }
 
 struct SegmentScan<'a> {
@@ -365,6 +375,7 @@ impl<'a> SegmentScan<'a> {
             indexes_match: self.indexes_match || !has_indexes,
             unread_bytes,
             epochs: self.epochs,
+            open: Vec::new(),
             findings: self.findings,
         }
     }

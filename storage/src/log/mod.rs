@@ -6,6 +6,8 @@
 //! are the directory entries of their files. After [`PartitionLog::sync_in_journal`] the last of these records may be
 //! only in the journal.
 
+use std::collections::BTreeSet;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -39,6 +41,7 @@ mod replicate;
 mod retention;
 mod rewrite_segment;
 mod roll;
+mod transactions;
 mod trim;
 mod truncate;
 pub(crate) mod truncate_files;
@@ -109,6 +112,8 @@ pub struct PartitionLog {
     must_reload_producers: bool,
     /// A compacted segment may be on the disk that the log does not use, because [`PartitionLog::install`] has failed.
     has_abandoned_swap: bool,
+    /// The gaps in the log of the current leader for which this follower has gone back.
+    passed_gaps: Vec<Range<Offset>>,
     /// A truncation that has failed half way.
     truncation: Option<Truncation>,
     /// Why the log takes no writes.
@@ -154,6 +159,8 @@ struct ProducerFiles {
     bytes_since_snapshot: u64,
     /// Snapshots at offsets where no segment begins.
     unaligned: Vec<Offset>,
+    /// The base offsets of `.txnindex` files that have to be written again or removed.
+    stale_indexes: BTreeSet<Offset>,
 }
 
 impl PartitionLog {
@@ -171,6 +178,8 @@ impl PartitionLog {
         ends.set(log_end, log_end);
         let shared = Arc::new(SegmentList::new(segments, log_start, LogClock::new(now)));
         shared.epochs.store(Arc::new(epochs.clone()));
+        let mut producers = ProducerState::new(config.keys, now);
+        producers.transactions = Arc::clone(&shared.transactions);
         Self {
             disk,
             directory,
@@ -190,10 +199,11 @@ impl PartitionLog {
             active_entry,
             journal: JournalUse::default(),
             epochs,
-            producers: ProducerState::new(config.keys, now),
+            producers,
             producer_files: ProducerFiles::default(),
             must_reload_producers: false,
             has_abandoned_swap: false,
+            passed_gaps: Vec::new(),
             truncation: None,
             poisoned: None,
         }
@@ -328,6 +338,7 @@ impl PartitionLog {
         }
         self.set_ends(end, self.synced_end);
         self.note_producers(batches);
+        self.note_transactions(batches);
         Ok(())
     }
 

@@ -12,12 +12,14 @@ use std::sync::Arc;
 
 use tidegate_types::{BatchHeader, Moment, Offset, SequencedBatch, limits};
 
+use super::transactions::Replay;
 use super::{MANIFEST_INTERVAL_BYTES, PartitionLog};
 use crate::Error;
 use crate::error::is_unreadable;
 use crate::files::segment_files::{file_name, parse_file_name_of, remove_if_there};
 use crate::io::{File, read_small, write_atomically};
 use crate::producer_state::{HistoryCoverage, ProducerState, kafka_snapshot, state_file};
+use crate::transactions::INDEX_SUFFIX;
 
 impl PartitionLog {
     /// The state of the producers.
@@ -51,15 +53,15 @@ impl PartitionLog {
         let Some(leaders) = state_file::decode(bytes, self.config.keys, self.now) else { return Ok(false) };
         if self.producers.adopt(&leaders, self.log_end) {
             self.sync()?;
-            self.producer_files.saved.take_if(|saved| *saved == self.log_end);
-            self.save_producers();
+            self.save_producers_again();
         }
         Ok(true)
     }
 
     pub(super) fn note_producers(&mut self, batches: &[SequencedBatch]) {
         for batch in batches {
-            self.producers.note(&batch.header, HistoryCoverage::Whole);
+            let [_, tail] = batch.parts();
+            self.producers.note_batch(&batch.header, tail, HistoryCoverage::Whole);
             self.producer_files.bytes_since_saved += batch.len() as u64;
             self.producer_files.bytes_since_snapshot += batch.len() as u64;
         }
@@ -80,9 +82,16 @@ impl PartitionLog {
     /// Saves the state if the log has grown by as many bytes as the file takes. So the files never cost more than the
     /// appends, however small the segments are. The log is synced.
     pub(super) fn save_grown_producers(&mut self) {
+        self.write_abort_indexes();
         if self.producer_files.bytes_since_saved >= state_file::length(&self.producers) as u64 {
             self.save_producers();
         }
+    }
+
+    /// Saves a state that has changed without an append. The log is synced.
+    pub(super) fn save_producers_again(&mut self) {
+        self.producer_files.saved.take_if(|saved| *saved == self.log_end);
+        self.save_producers();
     }
 
     /// Saves the state at the log's end. Returns whether it is on the disk. The log is synced.
@@ -92,7 +101,9 @@ impl PartitionLog {
         if self.producer_files.saved == Some(end) || end == Offset::ZERO {
             return true;
         }
-        if !self.write_producer_file(state_file::SUFFIX, &state_file::encode(&self.producers)) {
+        if !self.write_abort_indexes()
+            || !self.write_producer_file(state_file::SUFFIX, &state_file::encode(&self.producers))
+        {
             return false;
         }
         self.producer_files.bytes_since_saved = 0;
@@ -152,15 +163,17 @@ impl PartitionLog {
     /// since headers have no arrival.
     ///
     /// # Errors
-    /// [`Error::Io`]. Damage is no error; producers may be forgotten then.
+    /// [`Error::Io`]. Damage is an error only in a log with transactions. Other logs may forget producers.
     pub(crate) fn restore_producers(&mut self, was_compacted: bool, now: Moment) -> Result<(), Error> {
         let (saved, snapshots) = self.list_producer_files()?;
         let rules = self.config.keys;
+        let mut transactions = None;
         for at in saved.iter().rev() {
             if let Some(producers) =
                 self.read_producer_file(*at, state_file::SUFFIX, |bytes| state_file::decode(bytes, rules, now))?
             {
-                self.producers = producers;
+                transactions = Some(std::mem::take(&mut *producers.transactions.write()));
+                self.producers.become_like(producers);
                 self.producer_files.saved = Some(*at);
                 break;
             }
@@ -172,8 +185,16 @@ impl PartitionLog {
         let segments = self.shared.segments.load_full();
         let from = found.unwrap_or(Offset::ZERO);
         let is_whole = segments.first().is_some_and(|first| first.base <= from) && (found.is_some() || !was_compacted);
-        let read_bytes =
-            self.read_headers(from, if is_whole { HistoryCoverage::Whole } else { HistoryCoverage::Unknown })?;
+        let past = if is_whole { HistoryCoverage::Whole } else { HistoryCoverage::Unknown };
+
+        let mut replay = self.begin_replay(transactions, from)?;
+        let read_bytes = self.read_headers(from, past, &mut replay)?;
+        if replay.begin_again_if_outdated() {
+            self.read_headers(self.log_end, past, &mut replay)?;
+        }
+        let is_rebuilt = replay.is_rebuilt();
+        self.producers.set_transactions(replay.finish(self.log_end)?);
+
         self.producer_files.bytes_since_saved = read_bytes;
         self.producer_files.bytes_since_snapshot = read_bytes;
         for at in snapshots.iter().rev().filter(|at| **at > from) {
@@ -185,7 +206,10 @@ impl PartitionLog {
         self.producer_files.snapshot = snapshots.last().copied().filter(|at| *at == self.log_end);
         self.producer_files.unaligned =
             snapshots.into_iter().filter(|at| segments.iter().all(|segment| segment.base != *at)).collect();
-        if read_bytes > MANIFEST_INTERVAL_BYTES {
+        self.write_abort_indexes();
+        if is_rebuilt {
+            self.save_producers_again();
+        } else if read_bytes > MANIFEST_INTERVAL_BYTES {
             // So that the next start does not read all of this again.
             self.save_producers();
         }
@@ -193,18 +217,20 @@ impl PartitionLog {
     }
 
     /// The sorted offsets of the `.idempotency` files and of the snapshots. Files behind the log's end are removed:
-    /// when the log has grown past them, they would describe records that it never had.
-    fn list_producer_files(&self) -> Result<(Vec<Offset>, Vec<Offset>), Error> {
+    /// when the log has grown past them, they would describe records that it never had. Each `.txnindex` counts as
+    /// stale until it is checked.
+    fn list_producer_files(&mut self) -> Result<(Vec<Offset>, Vec<Offset>), Error> {
         let io = self.disk.io.as_ref();
         let mut saved = Vec::new();
         let mut snapshots = Vec::new();
         let mut has_removed = false;
         for entry in io.list(&self.directory).map_err(Error::io("list", &self.directory))? {
             let of = |suffix| parse_file_name_of(&entry.name, suffix);
+            self.producer_files.stale_indexes.extend(of(INDEX_SUFFIX));
             match (of(state_file::SUFFIX), of(kafka_snapshot::SUFFIX)) {
                 (Some(at), _) if at <= self.log_end => saved.push(at),
                 (_, Some(at)) if at <= self.log_end => snapshots.push(at),
-                (None, None) if of("idempotency.tmp").or(of("snapshot.tmp")).is_none() => {}
+                (None, None) if of("idempotency.tmp").or(of("snapshot.tmp")).or(of("txnindex.tmp")).is_none() => {}
                 _ => {
                     remove_if_there(io, &self.directory.join(&entry.name))?;
                     has_removed = true;
@@ -238,22 +264,24 @@ impl PartitionLog {
     }
 
     /// Adds the producers of all batches from `from` on, also of deleted ones whose headers are still in a file.
-    /// Returns the bytes of these batches.
-    fn read_headers(&mut self, from: Offset, mut past: HistoryCoverage) -> Result<u64, Error> {
+    /// `replay` gets the batches that it lacks. Returns the bytes of the batches that were read.
+    fn read_headers(&mut self, from: Offset, mut past: HistoryCoverage, replay: &mut Replay) -> Result<u64, Error> {
+        let start = from.min(replay.end());
         let segments = self.shared.segments.load_full();
         let mut bytes = 0;
         for (i, segment) in segments.iter().enumerate() {
             let end = segments.get(i + 1).map_or(self.log_end, |next| next.base);
-            if end <= from {
+            if end <= start {
                 continue;
             }
             let producers = &mut self.producers;
             let read = segment.open().and_then(|opened| {
-                let begin = opened.index.lookup(from.get().saturating_sub(segment.base.get()));
+                let begin = opened.index.lookup(start.get().saturating_sub(segment.base.get()));
                 bytes += segment.bytes() - begin;
-                let note = |header: &BatchHeader| {
+                let note = |header: &BatchHeader, position, front: &[u8]| {
+                    replay.note(segment, header, position, front);
                     if header.last_offset() >= from {
-                        producers.note(header, past);
+                        producers.note_batch(header, front, past);
                     }
                 };
                 each_header(&opened.file, begin, segment.bytes(), note).map_err(Error::io("read", &segment.path))
@@ -262,6 +290,7 @@ impl PartitionLog {
                 Err(error) if error.is_damage() => {
                     tracing::error!(%error, "the producers of a segment cannot be read: requests from that time may be written again");
                     past = HistoryCoverage::Unknown;
+                    replay.note_damage(error);
                 }
                 read => read?,
             }
@@ -277,16 +306,24 @@ fn damaged(why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> std::io:
     std::io::Error::new(std::io::ErrorKind::InvalidData, why)
 }
 
-/// Calls `visit` with the header of each batch between two positions. Reads few of the records.
-fn each_header(file: &Arc<dyn File>, from: u64, to: u64, mut visit: impl FnMut(&BatchHeader)) -> std::io::Result<()> {
+/// Calls `visit` with the header, the position and the first bytes of each batch between two positions. These bytes
+/// hold a whole marker. Reads few of the other records.
+fn each_header(
+    file: &Arc<dyn File>,
+    from: u64,
+    to: u64,
+    mut visit: impl FnMut(&BatchHeader, u64, &[u8]),
+) -> std::io::Result<()> {
     const WINDOW_BYTES: usize = 64 << 10;
+    const FRONT_BYTES: usize = 256;
     let mut window = vec![0; WINDOW_BYTES];
     let mut begins = from;
     let mut length = 0;
     let mut position = from;
     while position < to {
         let in_window = usize::try_from(position - begins).map_err(std::io::Error::other)?;
-        if in_window + limits::BATCH_HEADER_BYTES > length {
+        let needed = if begins + (length as u64) < to { FRONT_BYTES } else { limits::BATCH_HEADER_BYTES };
+        if in_window + needed > length {
             begins = position;
             length = usize::try_from((to - position).min(WINDOW_BYTES as u64)).map_err(std::io::Error::other)?;
             crate::io::read_exact_at(file.as_ref(), &mut window[..length], position).map_err(|error| {
@@ -301,7 +338,7 @@ fn each_header(file: &Arc<dyn File>, from: u64, to: u64, mut visit: impl FnMut(&
             continue;
         }
         let header = BatchHeader::parse(&window[in_window..length]).map_err(damaged)?;
-        visit(&header);
+        visit(&header, position, &window[in_window..length.min(in_window + header.total_bytes())]);
         position += header.total_bytes() as u64;
     }
     Ok(())

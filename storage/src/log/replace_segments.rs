@@ -41,7 +41,7 @@ impl ReplacedSegments {
         };
         let sync_dir = || self.io.sync_dir(&self.directory).map_err(Error::io("sync directory", &self.directory));
         for segment in &self.old {
-            for suffix in ["index", "timeindex", "txnindex"] {
+            for suffix in ["index", "timeindex"] {
                 remove_if_there(self.io.as_ref(), &segment.path.with_extension(suffix))?;
             }
             if segment.base != self.new.base {
@@ -80,7 +80,7 @@ impl PartitionLog {
     pub fn install(&mut self, compacted: Compacted) -> Result<Option<ReplacedSegments>, Error> {
         self.check_poison()?;
         let mut segments = Vec::clone(&self.shared.segments.load());
-        let Compacted { replaces, segment, mut manifest_entry, indexes, path, .. } = compacted;
+        let Compacted { replaces, segment, mut manifest_entry, indexes, path, cleaned_end, .. } = compacted;
         let Some(at) = segments.iter().position(|old| Arc::ptr_eq(old, &replaces[0])) else { return Ok(None) };
         let has_all = segments.len() > at + replaces.len()
             && segments[at..].iter().zip(&replaces).all(|(a, b)| Arc::ptr_eq(a, b));
@@ -89,6 +89,10 @@ impl PartitionLog {
         }
         if !self.save_producers_below(segments[at + replaces.len()].base)? {
             return Ok(None);
+        }
+        let has_aborts = self.shared.transactions.read().indexes.range(..manifest_entry.end).next().is_some();
+        if has_aborts {
+            self.sync()?;
         }
         // The wall clock may have jumped since the segment was written.
         manifest_entry.arrivals = arrivals_of(&replaces);
@@ -105,6 +109,10 @@ impl PartitionLog {
         self.has_abandoned_swap = false;
         segments.splice(at..at + replaces.len(), [Arc::clone(&segment)]);
         self.shared.segments.store(Arc::new(segments));
+        if has_aborts {
+            self.forget_aborts_below(cleaned_end);
+            self.save_producers_again();
+        }
         let io = Arc::clone(&self.disk.io);
         let shared = Arc::clone(&self.shared);
         Ok(Some(ReplacedSegments {

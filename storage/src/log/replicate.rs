@@ -9,10 +9,17 @@
 //! Compaction removes batches from the leader's log, so offsets may be missing between two batches. An empty batch
 //! fills each such gap. Therefore the active segment never has gaps, and a gap there is damage: no CRC covers offsets.
 
+use std::collections::HashSet;
+use std::ops::Range;
+
 use tidegate_types::{BatchHeader, LeaderEpoch, Offset, SequencedBatch, Timestamp};
 
 use super::PartitionLog;
 use crate::Error;
+use crate::transactions::{end_of, missing_offsets};
+
+/// The most gaps that a follower remembers.
+const PASSED_GAPS_MAX: usize = 1024;
 
 impl PartitionLog {
     /// The last leader epoch of this log.
@@ -50,6 +57,8 @@ impl PartitionLog {
         &mut self,
         (epoch, leader_end): (LeaderEpoch, Offset),
     ) -> Result<Option<LeaderEpoch>, Error> {
+        // Another leader may have compacted less.
+        self.passed_gaps.clear();
         let Some((own_epoch, _)) = self.epoch_end(epoch) else { return Ok(None) };
         self.truncate_to(self.truncation_point((epoch, leader_end)))?;
         // Not always `own_epoch`: the truncation may have removed all its records.
@@ -60,6 +69,8 @@ impl PartitionLog {
     /// batch may begin before [`PartitionLog::log_end`] if it also holds that offset: it then replaces the end of this
     /// log. This happens if the leader's log starts within a batch. No epoch tells whether records before the leader's
     /// log start are the same.
+    ///
+    /// If they have gaps, the caller uses [`PartitionLog::go_back_for_gap`] first.
     ///
     /// The batches may take several writes. After an error [`PartitionLog::log_end`] says how many of them were
     /// written.
@@ -86,6 +97,10 @@ impl PartitionLog {
             }
         }
         let batches = self.without_gaps(batches)?;
+        if let Some(gap) = self.gap_in_transaction(&batches) {
+            let reason = format!("offset {} is missing, and may have ended an open transaction", gap.start);
+            return Err(Error::OutOfSequence { reason });
+        }
         let mut rest = batches.as_slice();
         while let Some(first) = rest.first() {
             let (write, later) = rest.split_at(self.one_write(rest));
@@ -107,6 +122,49 @@ impl PartitionLog {
         let appended = self.append_replicated(batches);
         self.now.wall = now;
         appended
+    }
+
+    /// Truncates the log if the leader's next batches have a gap behind an open transaction, whose marker compaction
+    /// may have removed. Returns whether it has done so. The follower then fetches again, and gets the transaction as
+    /// compaction has left it.
+    ///
+    /// # Errors
+    /// As [`PartitionLog::append_replicated`].
+    pub fn go_back_for_gap(&mut self, batches: &[SequencedBatch]) -> Result<bool, Error> {
+        // A cut at the transaction's own start could open an older one again.
+        let busy_from = self.shared.transactions.read().busy_from();
+        let Some((gap, busy_from)) = self.gap_in_transaction(batches).zip(busy_from) else { return Ok(false) };
+        self.truncate_to(busy_from.max(self.log_start()).min(self.log_end.saturating_sub(1)))?;
+
+        self.passed_gaps.insert(0, gap);
+        self.passed_gaps.truncate(PASSED_GAPS_MAX);
+        Ok(true)
+    }
+
+    /// The first gap in `batches` that may have had the marker of a transaction which is open in this log.
+    ///
+    /// Compaction removes a marker only after the transactional batches before it. So a gap has no marker of a batch
+    /// that the same leader has sent with the gap, or later. Therefore no gap makes a follower go back twice.
+    fn gap_in_transaction(&self, batches: &[SequencedBatch]) -> Option<Range<Offset>> {
+        let transactions = self.shared.transactions.read();
+        let mut ended = HashSet::new();
+        let mut next = self.log_end;
+        for SequencedBatch { header, .. } in batches {
+            if ended.len() == transactions.all_open().len() {
+                break;
+            }
+
+            let gap = missing_offsets(next, header);
+            let covers = |passed: &Range<Offset>| passed.start <= gap.start && gap.end <= passed.end;
+            if !gap.is_empty() && !self.passed_gaps.iter().any(covers) {
+                return Some(gap);
+            }
+            if header.is_marker() && transactions.open(header.producer_id).is_some() {
+                ended.insert(header.producer_id);
+            }
+            next = end_of(header);
+        }
+        None
     }
 
     /// Checks the order of the batches and puts an empty batch into each gap.

@@ -147,6 +147,7 @@ impl PartitionLog {
     /// in the log.
     pub(super) fn reload_producers(&mut self, now: Moment) -> Result<(), Error> {
         let before = std::mem::replace(&mut self.producers, ProducerState::new(self.config.keys, now));
+        self.producers.transactions = Arc::clone(&before.transactions);
         self.producer_files = ProducerFiles::default();
         let restored = self.restore_producers(self.has_gaps(), now);
         let found = std::mem::replace(&mut self.producers, before);

@@ -56,7 +56,7 @@ impl RemovedSegments {
         let segments = self.shared.segments.load_full();
         for path in self.paths.iter().filter(|path| segments.iter().all(|segment| segment.path != **path)) {
             // The log first: it takes the most space, and indexes without a log do no harm.
-            for suffix in ["log", "index", "timeindex", kafka_snapshot::SUFFIX] {
+            for suffix in ["log", "index", "timeindex", "txnindex", kafka_snapshot::SUFFIX] {
                 remove_if_there(self.io.as_ref(), &path.with_extension(suffix))?;
             }
         }
@@ -111,7 +111,9 @@ impl PartitionLog {
         let count = trimmed_count(segments.len(), |i| segments[i].base, self.log_start());
         let paths = segments.drain(..count).map(|segment| segment.path.clone()).collect();
         if count > 0 {
+            let first = segments[0].base;
             self.shared.segments.store(Arc::new(segments));
+            self.forget_aborts_below(first);
             // Before the files go: a segment that has an entry and no file counts as lost.
             if let Err(error) = self.write_manifest(self.active_entry) {
                 tracing::warn!(%error, "the manifest still has trimmed segments");

@@ -4,8 +4,10 @@
 //! ```text
 //! i16 version = 1 │ u32 CRC-32C of everything from byte 6 on │ i32 entries │ entries of 46 bytes
 //! entry: i64 producer id │ i16 epoch │ i32 last sequence │ i64 last offset │ i32 last offset − first │ i64 timestamp │
-//!        i32 coordinator epoch, −1 │ i64 first offset of the open transaction, −1
+//!        i32 coordinator epoch of the last marker, or −1 │ i64 first offset of the open transaction, or −1
 //! ```
+//!
+//! After a marker with a new epoch, sequence and last offset are −1.
 //!
 //! Source: `ProducerStateManager.java` of Apache Kafka. The file has no idempotency keys, which Kafka does not have.
 
@@ -32,17 +34,18 @@ pub(crate) fn encode(producers: &ProducerState) -> Vec<u8> {
     let entries = producers.sequences.sorted();
     bytes.extend_from_slice(&1_i16.to_be_bytes());
     bytes.extend_from_slice(&[0; 4]);
-    let entries: Vec<_> = entries.into_iter().filter_map(|(id, known)| Some((id, known, known.last()?))).collect();
     bytes.extend_from_slice(&i32::try_from(entries.len()).unwrap_or(i32::MAX).to_be_bytes());
-    for (id, known, last) in entries {
+    for (id, known) in entries {
+        let last = known.last();
         bytes.extend_from_slice(&id.to_be_bytes());
         bytes.extend_from_slice(&known.epoch.to_be_bytes());
-        bytes.extend_from_slice(&last.last_sequence.to_be_bytes());
-        bytes.extend_from_slice(&last.last_offset().to_i64().to_be_bytes());
-        bytes.extend_from_slice(&last.offset_delta().to_be_bytes());
-        bytes.extend_from_slice(&last.timestamp.to_be_bytes());
-        bytes.extend_from_slice(&(-1_i32).to_be_bytes());
-        bytes.extend_from_slice(&(-1_i64).to_be_bytes());
+        bytes.extend_from_slice(&last.map_or(-1, |last| last.last_sequence).to_be_bytes());
+        bytes.extend_from_slice(&last.map_or(-1, |last| last.last_offset().to_i64()).to_be_bytes());
+        bytes.extend_from_slice(&last.map_or(0, Batch::offset_delta).to_be_bytes());
+        bytes.extend_from_slice(&last.map_or(known.marker_timestamp, |last| last.timestamp).to_be_bytes());
+        bytes.extend_from_slice(&known.coordinator_epoch.to_be_bytes());
+        let open = producers.transactions.read().open(id);
+        bytes.extend_from_slice(&open.map_or(-1, |open| open.first_offset.to_i64()).to_be_bytes());
     }
     let sum = crc32c::crc32c(&bytes[CRC_START..]);
     bytes[2..CRC_START].copy_from_slice(&sum.to_be_bytes());
@@ -73,16 +76,23 @@ fn entry(bytes: &[u8; ENTRY_BYTES]) -> Option<(i64, ProducerEntry)> {
     let id = i64::from_be_bytes(take(rest)?);
     let epoch = i16::from_be_bytes(take(rest)?);
     let last_sequence = i32::from_be_bytes(take(rest)?);
-    let last_offset = Offset::from_i64(i64::from_be_bytes(take(rest)?))?;
+    let last_offset = i64::from_be_bytes(take(rest)?);
     let delta = u32::try_from(i32::from_be_bytes(take(rest)?)).ok()?;
     let timestamp = i64::from_be_bytes(take(rest)?);
-    if ProducerId::from_i64(id).is_none_or(ProducerId::is_idempotency_key) || epoch < 0 || last_sequence < 0 {
+    if ProducerId::from_i64(id).is_none_or(ProducerId::is_idempotency_key) || epoch < 0 {
         return None;
     }
+
+    let mut known = ProducerEntry::new(epoch, None, 0);
+    known.coordinator_epoch = i32::from_be_bytes(take(rest)?);
+    if last_sequence < 0 {
+        known.marker_timestamp = timestamp;
+        return (last_offset == -1).then_some((id, known));
+    }
+
     // Sequences wrap around, so adding this is the same as subtracting `delta`.
     let first_sequence = sequence_after(last_sequence, (1 << 31) - delta);
-    let offset = Offset::new(last_offset.get().checked_sub(u64::from(delta))?)?;
-    let mut known = ProducerEntry::new(epoch, None, 0);
+    let offset = Offset::new(Offset::from_i64(last_offset)?.get().checked_sub(u64::from(delta))?)?;
     known.push(Batch { first_sequence, last_sequence, offset, timestamp });
     Some((id, known))
 }

@@ -16,7 +16,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
-use tidegate_types::{BatchHeader, Moment, Offset, ProducerStamp};
+use tidegate_types::{BatchHeader, Moment, Offset, Outcome, ProducerEpoch, ProducerStamp, Timestamp};
+
+use crate::transactions::{OpenTransaction, SharedTransactions, Transactions};
 
 mod idempotency_keys;
 pub(crate) mod kafka_snapshot;
@@ -80,6 +82,7 @@ pub(crate) const JUMP_MS: i64 = 1_000;
 pub struct ProducerState {
     sequences: ProducerTable,
     keys: SharedIdempotencyKeys,
+    pub(crate) transactions: SharedTransactions,
     /// When the time was last set.
     told: Moment,
 }
@@ -88,7 +91,7 @@ impl ProducerState {
     /// An empty state at `now`.
     pub fn new(rules: IdempotencyConfig, now: Moment) -> Self {
         let keys = SharedIdempotencyKeys(Arc::new(RwLock::new(IdempotencyKeys::new(rules, now.wall.millis()))));
-        Self { sequences: ProducerTable::new(now.wall.millis()), keys, told: now }
+        Self { sequences: ProducerTable::new(now.wall.millis()), keys, transactions: Arc::default(), told: now }
     }
 
     /// The idempotency keys, to be shared with other threads.
@@ -138,8 +141,16 @@ impl ProducerState {
         self.keys.write().keep(most.saturating_sub(producers) / IdempotencyKeys::KEY_BYTES);
     }
 
-    /// Notes a batch that was written.
-    pub(crate) fn note(&mut self, header: &BatchHeader, past: HistoryCoverage) {
+    /// Notes a batch that was written. If it is a marker, `tail` ends with its record.
+    pub(crate) fn note_batch(&mut self, header: &BatchHeader, tail: &[u8], past: HistoryCoverage) {
+        match header.coordinator_epoch(tail).filter(|_| header.producer_id >= 0 && header.producer_epoch >= 0) {
+            Some(coordinator_epoch) => self.sequences.note_marker(header, coordinator_epoch),
+            None => self.note(header, past),
+        }
+    }
+
+    /// Notes a batch that is no marker.
+    fn note(&mut self, header: &BatchHeader, past: HistoryCoverage) {
         let Some(stamp) = header.producer() else { return };
         if stamp.is_idempotency_key() {
             self.keys.write().note(stamp.id, stamp.sequence, header.first_offset());
@@ -154,7 +165,7 @@ impl ProducerState {
     }
 
     /// Adds the keys and producers of `other` that this state lacks, as far as they concern offsets below `end`.
-    /// Returns whether there were any.
+    /// Returns whether there were any. The transactions stay: they follow from this log alone.
     pub(crate) fn adopt(&mut self, other: &Self, end: Offset) -> bool {
         let last_offset = |entry: &ProducerEntry| entry.last().map(|batch| batch.offset);
         let own: HashMap<_, _> = self.producers().map(|(id, entry)| (id, last_offset(entry))).collect();
@@ -173,11 +184,20 @@ impl ProducerState {
     }
 
     /// Replaces all entries with those of `found`, also for the other threads that have [`ProducerState::keys`].
+    /// The transactions stay.
     pub(crate) fn become_like(&mut self, found: Self) {
-        let Self { sequences, keys, told } = found;
+        let Self { sequences, keys, told, .. } = found;
         std::mem::swap(&mut *self.keys.write(), &mut *keys.write());
         self.sequences = sequences;
         self.told = told;
+    }
+
+    /// Replaces the transactions, also for the log's readers.
+    pub(crate) fn set_transactions(&mut self, mut found: Transactions) {
+        self.sequences.pinned = found.all_open().map(|open| open.producer.id).collect();
+        let mut transactions = self.transactions.write();
+        found.generation = transactions.generation + 1;
+        *transactions = found;
     }
 
     /// Notes that earlier batches may be unknown.
@@ -190,6 +210,11 @@ impl ProducerState {
         self.sequences.sorted().into_iter()
     }
 
+    /// The latest epoch of each producer.
+    pub fn epochs(&self) -> Vec<tidegate_types::ProducerEpoch> {
+        self.producers().map(|(id, entry)| tidegate_types::ProducerEpoch { id, epoch: entry.epoch }).collect()
+    }
+
     /// All idempotency keys, oldest first.
     pub(crate) fn all_keys(&self) -> Vec<IdempotencyEntry> {
         self.keys.read().packed().filter_map(|packed| IdempotencyEntry::unpack(*packed)).collect()
@@ -197,7 +222,16 @@ impl ProducerState {
 
     /// Begins a check of batches that are written together, one after the other.
     pub fn plan(&self) -> PlannedState<'_> {
-        PlannedState { producers: self, sequences: Planned::default(), keys: HashMap::new() }
+        let transactions = self.transactions.read();
+        let open_count = transactions.all_open().len();
+        PlannedState {
+            producers: self,
+            sequences: Planned::default(),
+            keys: HashMap::new(),
+            open: HashMap::new(),
+            open_count,
+            records_end: transactions.records_end(),
+        }
     }
 }
 
@@ -207,6 +241,10 @@ pub struct PlannedState<'p> {
     producers: &'p ProducerState,
     sequences: Planned,
     keys: HashMap<i64, KeyUse>,
+    /// The transactions that the batches change, by producer id. `None` after a marker.
+    open: HashMap<i64, Option<OpenTransaction>>,
+    open_count: usize,
+    records_end: Offset,
 }
 
 /// The batch that has used an idempotency key.
@@ -238,6 +276,56 @@ impl PlannedState<'_> {
             self.keys.insert(stamp.id, KeyUse { sequence: stamp.sequence, offset });
         } else {
             self.sequences.plan(&self.producers.sequences, stamp, records, offset);
+        }
+    }
+
+    /// The open transaction of a producer id.
+    pub fn open(&self, id: i64) -> Option<OpenTransaction> {
+        self.open.get(&id).copied().unwrap_or_else(|| self.producers.transactions.read().open(id))
+    }
+
+    /// Whether a producer other than `own_id` has an open transaction.
+    pub fn has_other_open(&self, own_id: Option<i64>) -> bool {
+        self.open_count > usize::from(own_id.and_then(|id| self.open(id)).is_some())
+    }
+
+    /// The offset after the last plain or committed record.
+    pub fn records_end(&self) -> Offset {
+        self.records_end
+    }
+
+    /// Adds records outside of transactions, which will end at `end`.
+    pub fn write_plain(&mut self, end: Offset) {
+        self.records_end = self.records_end.max(end);
+    }
+
+    /// As [`PlannedState::write`], for a batch of a transaction.
+    pub fn write_transactional(
+        &mut self,
+        stamp: ProducerStamp,
+        records: u32,
+        offset: Offset,
+        max_timestamp: Timestamp,
+    ) {
+        self.write(stamp, records, offset);
+
+        let before = self.open(stamp.id);
+        let first_offset = before.map_or(offset, |open| open.first_offset);
+        let records_end = offset.checked_add(records.into()).unwrap_or(Offset::MAX);
+        let after = OpenTransaction { producer: stamp.into(), first_offset, records_end, max_timestamp };
+        self.open.insert(stamp.id, Some(after));
+        self.open_count += usize::from(before.is_none());
+    }
+
+    /// Adds a marker. It ends the open transaction of its producer id, and fences earlier epochs.
+    pub fn write_marker(&mut self, written_as: ProducerEpoch, outcome: Outcome) {
+        self.sequences.plan_marker(&self.producers.sequences, written_as);
+
+        let Some(ended) = self.open(written_as.id) else { return };
+        self.open.insert(written_as.id, None);
+        self.open_count -= 1;
+        if outcome == Outcome::Commit {
+            self.write_plain(ended.records_end);
         }
     }
 }

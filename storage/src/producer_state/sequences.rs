@@ -7,10 +7,10 @@
 //!   gap │  written      │  written, offset known  │  new   │ gap
 //! ```
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use tidegate_types::producer_id::{sequence_after, sequences_behind};
-use tidegate_types::{BatchHeader, Offset, ProducerStamp};
+use tidegate_types::{BatchHeader, Offset, ProducerEpoch, ProducerStamp};
 
 /// Whether a batch was written before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -101,13 +101,25 @@ pub(crate) struct ProducerEntry {
     pub(super) begins: Option<i32>,
     /// When the last batch arrived, in ms.
     pub(super) arrival: i64,
+    /// The coordinator's epoch in the last marker, or −1. Only Kafka's snapshot needs it.
+    pub(super) coordinator_epoch: i32,
+    /// The timestamp of that marker, in ms, or −1.
+    pub(super) marker_timestamp: i64,
     count: u8,
     batches: [Batch; BATCHES],
 }
 
 impl ProducerEntry {
     pub(super) fn new(epoch: i16, begins: Option<i32>, arrival: i64) -> Self {
-        Self { epoch, begins, arrival, count: 0, batches: [Batch::NONE; BATCHES] }
+        Self {
+            epoch,
+            begins,
+            arrival,
+            coordinator_epoch: -1,
+            marker_timestamp: -1,
+            count: 0,
+            batches: [Batch::NONE; BATCHES],
+        }
     }
 
     /// Oldest first.
@@ -122,6 +134,15 @@ impl ProducerEntry {
     /// Sequence and offset of the last record.
     pub(crate) fn last_record(&self) -> Option<(i32, Offset)> {
         self.last().map(|last| (last.last_sequence, last.last_offset()))
+    }
+
+    /// After a marker, a producer has an epoch without batches.
+    pub(super) fn is_newer_than(&self, other: &Self) -> bool {
+        match (self.last(), other.last()) {
+            (Some(own), Some(others)) => own.last_offset() > others.last_offset(),
+            (Some(_), None) => self.epoch >= other.epoch,
+            (None, _) => false,
+        }
     }
 
     pub(super) fn push(&mut self, batch: Batch) {
@@ -147,8 +168,15 @@ impl ProducerEntry {
             None => Self::new(header.producer_epoch, is_whole.then_some(header.base_sequence), arrival),
         };
         after.arrival = arrival;
+        after.coordinator_epoch = known.map_or(-1, |known| known.coordinator_epoch);
         after.push(Batch::of(header));
         after
+    }
+
+    /// The producer after a marker of `epoch`. A later epoch fences the known one.
+    fn after_marker(known: Option<&Self>, epoch: i16, arrival: i64) -> Self {
+        let kept = known.filter(|known| known.epoch >= epoch);
+        kept.map_or(Self::new(epoch, Some(0), arrival), |kept| Self { arrival, ..*kept })
     }
 
     fn check(&self, stamp: ProducerStamp, records: u32) -> DuplicateCheck {
@@ -184,19 +212,21 @@ impl ProducerEntry {
 #[derive(Debug)]
 pub(super) struct ProducerTable {
     known: HashMap<i64, ProducerEntry>,
+    /// Producers with an open transaction. They are never removed, and count for no limit.
+    pub(super) pinned: HashSet<i64>,
     now: i64,
     expiration_ms: i64,
     swept_at: i64,
 }
 
 impl ProducerTable {
-    /// Memory that counts for a producer: 153 bytes in the table, and up to as much in spare capacity.
+    /// Memory that counts for a producer: 161 bytes in the table, and about as much in spare capacity.
     pub(super) const PRODUCER_BYTES: usize = 300;
 
     /// No producers, at `now`, in ms. They do not expire until [`ProducerTable::advance`] sets the time after which
     /// they do.
     pub(super) fn new(now: i64) -> Self {
-        Self { known: HashMap::new(), now, expiration_ms: i64::MAX, swept_at: now }
+        Self { known: HashMap::new(), pinned: HashSet::new(), now, expiration_ms: i64::MAX, swept_at: now }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -204,7 +234,7 @@ impl ProducerTable {
     }
 
     pub(super) fn find(&self, id: i64) -> Option<&ProducerEntry> {
-        self.known.get(&id).filter(|known| !self.is_expired(known))
+        self.known.get(&id).filter(|known| !self.is_expired(known) || self.pinned.contains(&id))
     }
 
     fn is_expired(&self, known: &ProducerEntry) -> bool {
@@ -219,7 +249,7 @@ impl ProducerTable {
         if self.now.saturating_sub(self.swept_at) > (expiration_ms / 8).max(1) {
             self.swept_at = self.now;
             let oldest = self.now.saturating_sub(expiration_ms);
-            self.known.retain(|_, known| known.arrival > oldest);
+            self.known.retain(|id, known| known.arrival > oldest || self.pinned.contains(id));
             self.give_back_room();
         }
     }
@@ -235,9 +265,8 @@ impl ProducerTable {
 
     /// Adds entries that are newer than the known ones. Their arrival time is unknown, so they count from now.
     pub(super) fn fill_up(&mut self, entries: Vec<(i64, ProducerEntry)>) {
-        let last_offset = |known: &ProducerEntry| known.last().map(Batch::last_offset);
         for (id, mut known) in entries {
-            if self.find(id).is_none_or(|here| last_offset(here) < last_offset(&known)) {
+            if self.find(id).is_none_or(|here| known.is_newer_than(here)) {
                 known.arrival = self.now;
                 self.insert(id, known);
             }
@@ -248,6 +277,16 @@ impl ProducerTable {
     pub(super) fn note(&mut self, header: &BatchHeader, is_whole: bool) {
         let after = ProducerEntry::after(self.find(header.producer_id).copied(), header, is_whole, self.now);
         self.insert(header.producer_id, after);
+        if header.is_transactional() {
+            self.pinned.insert(header.producer_id);
+        }
+    }
+
+    pub(super) fn note_marker(&mut self, header: &BatchHeader, coordinator_epoch: i32) {
+        let id = header.producer_id;
+        let after = ProducerEntry::after_marker(self.find(id), header.producer_epoch, self.now);
+        self.insert(id, ProducerEntry { coordinator_epoch, marker_timestamp: header.max_timestamp, ..after });
+        self.pinned.remove(&id);
     }
 
     pub(super) fn insert(&mut self, id: i64, known: ProducerEntry) {
@@ -260,10 +299,11 @@ impl ProducerTable {
     /// If there are more than `most` producers, removes those without a batch for the longest time. Removes an eighth
     /// more than needed, so that the next call has nothing to do.
     pub(super) fn keep(&mut self, most: usize) {
-        if self.known.len() <= most {
+        if self.known.len().saturating_sub(self.pinned.len()) <= most {
             return;
         }
         let mut arrivals: Vec<_> = self.known.iter().map(|(id, known)| (known.arrival, *id)).collect();
+        arrivals.retain(|(_, id)| !self.pinned.contains(id));
         arrivals.sort_unstable();
         let gone = arrivals.len() - (most - most / 8);
         for (_, id) in &arrivals[..gone] {
@@ -302,6 +342,12 @@ impl Planned {
             None if stamp.sequence == 0 => DuplicateCheck::New,
             None => DuplicateCheck::Unknown,
         }
+    }
+
+    /// As if a marker had been written.
+    pub(super) fn plan_marker(&mut self, base: &ProducerTable, ProducerEpoch { id, epoch }: ProducerEpoch) {
+        let after = ProducerEntry::after_marker(self.0.get(&id).or_else(|| base.find(id)), epoch, 0);
+        self.0.insert(id, after);
     }
 
     /// As if the records had been written at `offset`.

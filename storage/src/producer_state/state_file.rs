@@ -9,6 +9,9 @@
 //!           i32 first sequence │ i32 last sequence │ i64 first offset │ i64 timestamp
 //! key:      i64 id │ 53 bits offset, 44 bits arrival in ms, 31 bits sequence, oldest first
 //! ```
+//!
+//! A log that has had a transaction writes version 2, which has the [transactions](crate::transactions) before the
+//! first producer. Each producer then ends with `i32` coordinator epoch and `i64` timestamp of its last marker.
 
 use tidegate_types::producer_id::{ProducerId, sequences_behind};
 use tidegate_types::{Moment, Offset};
@@ -16,6 +19,7 @@ use tidegate_types::{Moment, Offset};
 use super::ProducerState;
 use super::idempotency_keys::{IdempotencyConfig, IdempotencyEntry, Packed};
 use super::sequences::{BATCHES, Batch, ProducerEntry};
+use crate::transactions::Transactions;
 
 /// The suffix of the file's name.
 pub(crate) const SUFFIX: &str = "idempotency";
@@ -26,21 +30,27 @@ const PRODUCER_BYTES: usize = 23;
 const BATCH_BYTES: usize = 24;
 const KEY_BYTES: usize = size_of::<Packed>();
 
-/// The largest possible size of the file, in bytes.
+/// About the largest size of the file, in bytes.
 pub(crate) fn length(producers: &ProducerState) -> usize {
     let (known, keys) = producers.counts();
-    HEADER_BYTES + known * (PRODUCER_BYTES + BATCHES * BATCH_BYTES) + keys * KEY_BYTES
+    let transactions = producers.transactions.read().encoded_bytes();
+    HEADER_BYTES + transactions + known * (PRODUCER_BYTES + BATCHES * BATCH_BYTES) + keys * KEY_BYTES
 }
 
 pub(crate) fn encode(producers: &ProducerState) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(length(producers));
     let known = producers.sequences.sorted();
     let keys = producers.keys.read();
-    bytes.extend_from_slice(&1_i16.to_be_bytes());
+    let transactions = producers.transactions.read();
+    let version: i16 = if transactions.is_used() { 2 } else { 1 };
+    bytes.extend_from_slice(&version.to_be_bytes());
     bytes.extend_from_slice(&[0; 4]);
     bytes.extend_from_slice(&keys.let_go().unwrap_or(-1).to_be_bytes());
     for count in [known.len(), keys.len()] {
         bytes.extend_from_slice(&u32::try_from(count).unwrap_or(u32::MAX).to_be_bytes());
+    }
+    if transactions.is_used() {
+        transactions.encode(&mut bytes);
     }
     for (id, known) in known {
         bytes.extend_from_slice(&id.to_be_bytes());
@@ -53,6 +63,10 @@ pub(crate) fn encode(producers: &ProducerState) -> Vec<u8> {
             bytes.extend_from_slice(&batch.last_sequence.to_be_bytes());
             bytes.extend_from_slice(&batch.offset.to_i64().to_be_bytes());
             bytes.extend_from_slice(&batch.timestamp.to_be_bytes());
+        }
+        if transactions.is_used() {
+            bytes.extend_from_slice(&known.coordinator_epoch.to_be_bytes());
+            bytes.extend_from_slice(&known.marker_timestamp.to_be_bytes());
         }
     }
     for key in keys.packed() {
@@ -70,15 +84,22 @@ pub(crate) fn decode(bytes: &[u8], rules: IdempotencyConfig, now: Moment) -> Opt
     let rest = &mut bytes.get(..)?;
     let version = i16::from_be_bytes(take(rest)?);
     let sum = u32::from_be_bytes(take(rest)?);
-    if version != 1 || sum != crc32c::crc32c(rest) {
+    if !matches!(version, 1 | 2) || sum != crc32c::crc32c(rest) {
         return None;
     }
     let let_go = i64::from_be_bytes(take(rest)?);
     let known = u32::from_be_bytes(take(rest)?);
     let keys = u32::from_be_bytes(take(rest)?);
     let mut producers = ProducerState::new(rules, now);
+    if version == 2 {
+        producers.set_transactions(Transactions::decode(rest)?);
+    }
     for _ in 0..known {
         let (id, mut known) = producer(rest)?;
+        if version == 2 {
+            known.coordinator_epoch = i32::from_be_bytes(take(rest)?);
+            known.marker_timestamp = i64::from_be_bytes(take(rest)?);
+        }
         known.arrival = known.arrival.min(latest);
         producers.sequences.insert(id, known);
     }

@@ -4,6 +4,7 @@
 //! at both ends. A [`FileRange`] keeps its file open, so a deleted segment can still be read through it.
 
 use std::io;
+use std::ops::{ControlFlow, Range};
 use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 
@@ -58,6 +59,15 @@ impl FileRange {
         front
     }
 
+    /// Adds `next` if it follows this range in the same file. Returns whether it does.
+    pub(super) fn join(&mut self, next: &Self) -> bool {
+        let follows = Arc::ptr_eq(&self.file, &next.file) && self.position + self.bytes == next.position;
+        if follows {
+            self.bytes += next.bytes;
+        }
+        follows
+    }
+
     /// Reads all bytes. Waits for the disk.
     ///
     /// # Errors
@@ -106,7 +116,8 @@ impl FileRange {
 pub enum Located {
     /// The ranges of complete batches, which follow one another. Empty if there are no batches.
     Ranges {
-        /// One range for each segment. The first batch may begin before the requested offset.
+        /// One range for each segment, or more if aborted batches are left out. The first batch may begin before the
+        /// requested offset.
         ranges: Vec<FileRange>,
         /// The offset after the last batch, at which the next read begins.
         next_offset: Offset,
@@ -182,6 +193,41 @@ impl LogReader {
             }
         }
         Ok(Located::Ranges { ranges, next_offset })
+    }
+
+    /// Passes the header and the place of each batch in `offsets` to `visit`. Skips trimmed segments. Returns false if
+    /// the read would have to wait for the disk.
+    pub(super) fn each_header(
+        &self,
+        offsets: Range<Offset>,
+        mode: ReadMode,
+        mut visit: impl FnMut(&BatchHeader, FileRange) -> ControlFlow<()>,
+    ) -> Result<bool, Error> {
+        let segments = self.segments();
+        for segment in segments.iter().skip(holding(&segments, offsets.start)) {
+            if segment.base >= offsets.end {
+                break;
+            }
+            let opened = match segment.if_open() {
+                None if mode == ReadMode::Cached => return Ok(false),
+                None => self.unless_trimmed(segment, segment.open())?,
+                opened => opened,
+            };
+            let Some(opened) = opened else { continue };
+
+            let mut headers = Headers::new(segment, &opened, mode);
+            let Some(mut position) = headers.find_start(offsets.start)? else { return Ok(false) };
+            while position < headers.end {
+                let Some(header) = headers.at(position)? else { return Ok(false) };
+                let bytes = header.total_bytes() as u64;
+                let place = FileRange { file: Arc::clone(&opened.file), position, bytes };
+                if header.first_offset() >= offsets.end || visit(&header, place).is_break() {
+                    return Ok(true);
+                }
+                position += bytes;
+            }
+        }
+        Ok(true)
     }
 }
 

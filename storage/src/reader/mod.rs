@@ -11,10 +11,13 @@ use crate::Error;
 use crate::segment::Segment;
 use crate::segment::list::{SegmentList, holding};
 use crate::segment::time_index::TimeEntry;
+use crate::transactions::{AbortedBatches, AbortedList};
 
+mod committed;
 mod epochs;
 mod file_range;
 mod window;
+pub use committed::Isolation;
 pub use file_range::{FileRange, Located};
 use window::corrupt;
 use window::read_segment;
@@ -88,35 +91,59 @@ impl LogReader {
         Ok(ReadResult::Batches { bytes: Bytes::new(), next_offset: start })
     }
 
-    /// The first record below `upper` with a timestamp of at least `timestamp`. Timestamps may be in any order. Waits
-    /// for the disk.
+    /// The first record below `upper` with a timestamp of at least `timestamp`. Timestamps may be in any order. Markers
+    /// and aborted records do not count. Waits for the disk.
     ///
     /// # Errors
     /// As [`LogReader::read`].
     pub fn find_timestamp(&self, timestamp: Timestamp, upper: Offset) -> Result<Option<(Offset, Timestamp)>, Error> {
-        self.shared.read(|| self.find_timestamp_once(timestamp, upper))
+        self.shared.read_decided(|outcomes| self.find_timestamp_once(&outcomes.aborted, timestamp, upper))
     }
 
-    fn find_timestamp_once(&self, timestamp: Timestamp, upper: Offset) -> Result<Option<(Offset, Timestamp)>, Error> {
+    fn find_timestamp_once(
+        &self,
+        aborted: &AbortedList,
+        timestamp: Timestamp,
+        upper: Offset,
+    ) -> Result<Option<(Offset, Timestamp)>, Error> {
         let segments = self.shared.segments.load_full();
         let log_start = self.log_start();
         for segment in
             segments.iter().filter(|segment| segment.max_timestamp() >= timestamp.millis() && segment.base < upper)
         {
-            if let Some(found) = self.unless_trimmed(segment, first_in(segment, timestamp, log_start, upper))?.flatten()
-            {
+            let found = first_in(segment, aborted, timestamp, log_start, upper);
+            if let Some(found) = self.unless_trimmed(segment, found)?.flatten() {
                 return Ok(Some(found));
             }
         }
         Ok(None)
     }
 
-    /// The record with the largest timestamp below `upper`; the first one if there are several. Waits for the disk.
+    /// The record with the largest timestamp below `upper`; the first one if there are several. Markers and aborted
+    /// records do not count. Waits for the disk.
     ///
     /// # Errors
     /// As [`LogReader::read`].
     pub fn find_max_timestamp(&self, upper: Offset) -> Result<Option<(Offset, Timestamp)>, Error> {
-        self.shared.read(|| self.find_max_timestamp_once(upper))
+        self.shared.read_decided(|outcomes| match self.find_max_timestamp_once(upper)? {
+            None if self.has_transactions() => self.find_max_without(&outcomes.aborted, upper),
+            found => Ok(found),
+        })
+    }
+
+    /// For a log whose largest timestamp belongs to a marker or to an aborted record. The last record usually has one
+    /// of the largest timestamps, and the indexes skip all smaller ones.
+    fn find_max_without(&self, aborted: &AbortedList, upper: Offset) -> Result<Option<(Offset, Timestamp)>, Error> {
+        let mut best = i64::MIN;
+        for start in [self.tail(1, upper)?, self.log_start()] {
+            for segment in self.segments().iter().rev() {
+                if segment.max_timestamp() > best && segment.base < upper && segment.offsets().end > start {
+                    let largest = largest_from(segment, aborted, best, start, upper);
+                    best = self.unless_trimmed(segment, largest)?.unwrap_or(best);
+                }
+            }
+        }
+        self.find_timestamp(Timestamp::from_millis(best), upper)
     }
 
     fn find_max_timestamp_once(&self, upper: Offset) -> Result<Option<(Offset, Timestamp)>, Error> {
@@ -153,6 +180,7 @@ impl LogReader {
 /// The first record of a segment in `[log_start, upper)` with a timestamp of at least `timestamp`.
 fn first_in(
     segment: &Segment,
+    aborted: &AbortedList,
     timestamp: Timestamp,
     log_start: Offset,
     upper: Offset,
@@ -161,7 +189,8 @@ fn first_in(
         segment.open()?.times.lookup(timestamp.millis()).map_or(segment.base, |entry| offset_of(segment, entry));
     let mut next = indexed.max(log_start);
     while let Some((bytes, after)) = read_more(segment, next, upper)? {
-        if let Some(found) = first_at_or_after(segment, bytes, timestamp, log_start)? {
+        if let Some(found) = first_at_or_after(segment, bytes, &aborted.batches_in(next..after), timestamp, log_start)?
+        {
             return Ok(Some(found));
         }
         next = after;
@@ -182,6 +211,26 @@ fn largest_in(segment: &Segment, log_start: Offset, upper: Offset) -> Result<Opt
     while let Some((bytes, after)) = read_more(segment, next, upper)? {
         for batch in StoredBatches::new(bytes).filter_map(Result::ok) {
             best = best.max(max_timestamp(segment, &batch, log_start)?);
+        }
+        next = after;
+    }
+    Ok(best)
+}
+
+/// The largest timestamp of a segment's records in `[start, upper)` that are not aborted, but at least `best`.
+fn largest_from(
+    segment: &Segment,
+    aborted: &AbortedList,
+    mut best: i64,
+    start: Offset,
+    upper: Offset,
+) -> Result<i64, Error> {
+    let mut next =
+        segment.open()?.times.lookup(best).map_or(segment.base, |entry| offset_of(segment, entry)).max(start);
+    while let Some((bytes, after)) = read_more(segment, next, upper)? {
+        let aborted = aborted.batches_in(next..after);
+        for batch in StoredBatches::new(bytes).filter_map(Result::ok).filter(|batch| !aborted.hides(&batch.header)) {
+            best = best.max(max_timestamp(segment, &batch, start)?.unwrap_or(best));
         }
         next = after;
     }
@@ -223,13 +272,14 @@ fn read_more(segment: &Segment, start: Offset, upper: Offset) -> Result<Option<(
 fn first_at_or_after(
     segment: &Segment,
     bytes: Bytes,
+    aborted: &AbortedBatches,
     timestamp: Timestamp,
     log_start: Offset,
 ) -> Result<Option<(Offset, Timestamp)>, Error> {
     let corrupt = |error: BatchError| corrupt(segment, 0, error.to_string());
     for batch in StoredBatches::new(bytes) {
         let batch = batch.map_err(corrupt)?;
-        if batch.header.max_timestamp < timestamp.millis() || batch.header.is_control() {
+        if batch.header.max_timestamp < timestamp.millis() || aborted.hides(&batch.header) {
             continue;
         }
         for record in &batch.records().map_err(corrupt)? {

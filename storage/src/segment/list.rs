@@ -12,6 +12,7 @@ use super::arrivals::LogClock;
 use crate::Error;
 use crate::files::leader_epochs::LeaderEpochs;
 use crate::segment::Segment;
+use crate::transactions::{AbortedList, SharedTransactions};
 
 /// The segments of one log, and the log start.
 #[derive(Debug)]
@@ -23,11 +24,20 @@ pub(crate) struct SegmentList {
     /// The writer adds an epoch before its first record. Epochs of trimmed records may still be listed.
     pub(crate) epochs: ArcSwap<LeaderEpochs>,
     pub(crate) clock: LogClock,
+    pub(crate) transactions: SharedTransactions,
     /// How often the log was truncated.
     truncations: AtomicU64,
     /// Held while files are removed or renamed, so that a truncation and the cleanup after a trim or a compaction do
     /// not meet.
     files: Mutex<()>,
+}
+
+/// The outcomes of a log's transactions at one moment.
+pub(crate) struct Outcomes {
+    pub(crate) aborted: AbortedList,
+    /// A batch below this offset is plain, committed or in `aborted`.
+    pub(crate) decided_end: Offset,
+    pub(crate) generation: u64,
 }
 
 impl SegmentList {
@@ -37,6 +47,7 @@ impl SegmentList {
             log_start: AtomicU64::new(log_start.get()),
             epochs: ArcSwap::default(),
             clock,
+            transactions: Arc::default(),
             truncations: AtomicU64::new(0),
             files: Mutex::new(()),
         }
@@ -63,6 +74,25 @@ impl SegmentList {
             match read() {
                 Err(_) if self.truncations() != truncations => {}
                 result => return result,
+            }
+        }
+    }
+
+    /// A reader takes the outcomes before the segments. The writer removes batches before it forgets their abort. So
+    /// the reader knows each aborted batch that it finds.
+    pub(crate) fn outcomes(&self) -> Outcomes {
+        let transactions = self.transactions.read();
+        let aborted = transactions.aborted.clone();
+        Outcomes { aborted, decided_end: transactions.decided_end(), generation: transactions.generation }
+    }
+
+    /// As [`SegmentList::read`], with the outcomes of the batches that the read finds.
+    pub(crate) fn read_decided<T>(&self, read: impl Fn(&Outcomes) -> Result<T, Error>) -> Result<T, Error> {
+        loop {
+            let outcomes = self.outcomes();
+            let result = self.read(|| read(&outcomes));
+            if self.transactions.read().generation == outcomes.generation {
+                return result;
             }
         }
     }

@@ -84,6 +84,11 @@ impl Segment {
         }
     }
 
+    /// The offsets that the segment has or may get.
+    pub(crate) fn offsets(&self) -> std::ops::Range<Offset> {
+        self.base..self.end().unwrap_or(Offset::MAX)
+    }
+
     /// Whether offsets may be missing, because the segment was compacted.
     pub(crate) fn may_have_gaps(&self) -> bool {
         matches!(&self.body, Body::Sealed(sealed) if sealed.may_have_gaps)

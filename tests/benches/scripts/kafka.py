@@ -17,15 +17,11 @@ import tempfile
 from pathlib import Path
 from typing import NamedTuple
 
+from servers import JVM_WARM_UP_SECONDS, ORACLE, PORT, java, processor_seconds, start, start_kafka, warm_up
+
 BINARIES = Path(sys.argv[1])
-JAVA = ["java", "-Xmx1g", "-cp", f"{os.environ['KAFKA_HOME']}/libs/*"]
 ROUNDS = int(os.environ.get("ROUNDS", 3))
 SECONDS = int(os.environ.get("SECONDS_EACH", 4))
-PORT = int(os.environ.get("PORT", 18280))
-TOLERANCE = 0.1
-MOST_WARM_UPS = 20
-# Two early rounds of a JVM can agree at half of its later rate.
-JVM_WARM_UP_SECONDS = 45
 
 
 class Load(NamedTuple):
@@ -39,18 +35,6 @@ class Round(NamedTuple):
     records_per_second: float
     # The processor time of all nodes.
     microseconds_per_record: float
-
-
-def processor_seconds(pids):
-    fields = [Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split() for pid in pids]
-    return sum(int(user) + int(system) for user, system in (of_pid[11:13] for of_pid in fields)) / os.sysconf("SC_CLK_TCK")
-
-
-def start(stack, command):
-    """Starts a server that ends with `stack`."""
-    child = stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
-    stack.callback(child.terminate)
-    return child
 
 
 class Tidegate:
@@ -88,44 +72,18 @@ class Kafka:
 
     def __init__(self, stack, nodes):
         self.nodes = nodes
-        self.pids = []
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        voters = ",".join(f"{node}@127.0.0.1:{PORT + 110 + node}" for node in range(1, nodes + 1))
-        for node in range(1, nodes + 1):
-            properties = folder / f"{node}.properties"
-            properties.write_text(f"""
-                process.roles=broker,controller
-                node.id={node}
-                log.dirs={folder}/{node}
-                listeners=PLAINTEXT://127.0.0.1:{PORT + 100 + node},CONTROLLER://127.0.0.1:{PORT + 110 + node}
-                controller.listener.names=CONTROLLER
-                controller.quorum.voters={voters}
-                min.insync.replicas={min(nodes, 2)}
-                offsets.topic.replication.factor={nodes}
-                controlled.shutdown.enable=false
-                log.retention.bytes=268435456
-                log.segment.bytes=268435456
-                log.retention.check.interval.ms=5000
-                log.initial.task.delay.ms=0
-                log.segment.delete.delay.ms=0
-            """)
-            storage_tool = [*JAVA, "kafka.tools.StorageTool", "format", "-t", "AAAAAAAAAAAAAAAAAAAAAg", "-c", properties]
-            subprocess.run(storage_tool, check=True, capture_output=True)
-            broker = start(stack, [*JAVA, "kafka.Kafka", properties])
-            # The last broker would wait minutes for a quorum.
-            stack.callback(broker.kill)
-            self.pids.append(broker.pid)
+        self.pids = start_kafka(stack, nodes, PORT + 100)
 
     @contextlib.contextmanager
     def client(self, load):
-        program = Path(__file__).resolve().parents[2] / "oracle/KafkaLoad.java"
         topic = f"of-{load.partitions}-{load.record_bytes}"
         arguments = [self.address, topic, load.partitions, self.nodes, load.record_bytes, load.batch_records]
-        with subprocess.Popen([*JAVA, program, *map(str, arguments)], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as java:
+        command = java(ORACLE / "KafkaLoad.java", *arguments)
+        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as client:
 
             def produce():
-                print(SECONDS, file=java.stdin, flush=True)
-                records, seconds = java.stdout.readline().split()
+                print(SECONDS, file=client.stdin, flush=True)
+                records, seconds = client.stdout.readline().split()
                 return int(records), float(seconds)
 
             yield produce
@@ -137,16 +95,6 @@ def measure(server, produce):
     before = processor_seconds(server.pids)
     records, seconds = produce()
     return Round(records / seconds, (processor_seconds(server.pids) - before) * 1e6 / records)
-
-
-def warm_up(server, produce):
-    """Runs rounds until two in a row agree."""
-    rates = []
-    while len(rates) < 2 or abs(rates[-1] - rates[-2]) > TOLERANCE * max(rates[-2:]):
-        if len(rates) == MOST_WARM_UPS:
-            sys.exit(f"no two rounds of {type(server).__name__} in a row agree: {rates}")
-        rates.append(round(measure(server, produce).records_per_second))
-    print(f"{type(server).__name__} has warmed up: {rates} records/s", file=sys.stderr)
 
 
 def cells(rounds):
@@ -163,8 +111,8 @@ def compare(nodes, loads):
             with kafka.client(load) as to_kafka, tidegate.client(load) as to_tidegate:
                 for _ in range(JVM_WARM_UP_SECONDS // SECONDS):
                     to_kafka()
-                warm_up(kafka, to_kafka)
-                warm_up(tidegate, to_tidegate)
+                warm_up("Kafka", lambda: measure(kafka, to_kafka).records_per_second)
+                warm_up("Tidegate", lambda: measure(tidegate, to_tidegate).records_per_second)
                 ours, theirs = zip(*[(measure(tidegate, to_tidegate), measure(kafka, to_kafka)) for _ in range(ROUNDS)])
 
             ratio = statistics.median(our.records_per_second / their.records_per_second for our, their in zip(ours, theirs))

@@ -2,11 +2,13 @@
 //!
 //! | module | subject |
 //! |---|---|
+//! | [`bank`] | workers that book transfers in transactions, while they and the nodes are killed |
 //! | [`chaos`] | clients behind a bad network in front of a node that is killed again and again |
 //! | [`churn`] | members of a group that come and go |
 //! | [`failover`] | nodes of a cluster that fail again and again while clients write |
 //! | [`histories`] | writers and readers on all nodes during faults, and the anomalies in what they saw |
 
+pub mod bank;
 pub mod chaos;
 pub mod churn;
 pub mod failover;

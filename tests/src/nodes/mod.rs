@@ -19,6 +19,7 @@ use self::addresses::{CLUSTER_TIMEOUT, PEER_PORT};
 use self::links::Links;
 
 pub use self::links::Network;
+use crate::proxy::{Faults, Proxy};
 use crate::wait::poll;
 
 /// The secret of all these clusters.
@@ -73,6 +74,17 @@ impl Nodes {
         Ok(self)
     }
 
+    /// Starts a bad network in front of each node, for clients.
+    pub async fn proxies(&self, faults: Faults, seed: u64) -> anyhow::Result<Vec<Proxy>> {
+        let mut proxies = Vec::new();
+        for node in self.ids() {
+            let proxy = Proxy::start(self.at.client(node), seed.wrapping_add(node.into())).await?;
+            proxy.set_faults(faults);
+            proxies.push(proxy);
+        }
+        Ok(proxies)
+    }
+
     /// Changes the faults between the nodes.
     pub fn network(&mut self, change: impl FnOnce(&mut Network)) -> anyhow::Result<()> {
         Ok(self.links.as_mut().context("the nodes have no relays")?.change(change)?)
@@ -114,9 +126,15 @@ impl Nodes {
 
     /// Starts the process of a node, and does not wait for it.
     pub fn start(&mut self, node: u8) -> anyhow::Result<()> {
+        self.start_in(node, Vec::new())
+    }
+
+    /// As [`Nodes::start`], with additional environment variables.
+    pub fn start_in(&mut self, node: u8, environment: Vec<(&str, String)>) -> anyhow::Result<()> {
         ensure!(!self.children.contains_key(&node), "node {node} is running");
         self.set(node, "log.format", "pretty");
         let mut command = Command::new(&self.program);
+        command.envs(environment);
         // An earlier program may not know the variable.
         command.envs((self.program == crate::process::binary()?).then_some(crate::process::SMALL_JOURNAL));
         command

@@ -9,6 +9,7 @@ mod produce;
 pub(crate) mod records;
 mod security;
 pub(crate) mod terminal;
+mod transactions;
 mod transcript;
 mod without_node;
 

@@ -46,8 +46,8 @@ fn masked(text: &str) -> String {
         masked.push(next);
         rest = &rest[next.len_utf8()..];
     }
-    // The version depends on the number of earlier metadata changes.
-    for before in ["metadata version ", "\"metadata_version\": ", "metadata_version: "] {
+    // The version depends on the number of earlier metadata changes, and an age on the speed of the test.
+    for before in ["metadata version ", "\"metadata_version\": ", "metadata_version: ", "\"age_ms\": "] {
         let mut parts = masked.split(before).map(str::to_owned).collect::<Vec<_>>();
         for part in parts.iter_mut().skip(1) {
             *part = format!("N{}", part.trim_start_matches(|c: char| c.is_ascii_digit()));
@@ -55,6 +55,12 @@ fn masked(text: &str) -> String {
         masked = parts.join(before);
     }
     masked
+}
+
+/// Masks the last column of a table that ends with ages.
+fn without_ages(text: String) -> String {
+    let Some(column) = text.lines().next().and_then(|head| head.strip_suffix("  AGE")) else { return text };
+    text.lines().flat_map(|line| [&line[..column.len()], "  AGE\n"]).collect()
 }
 
 /// Masks tokens, their ids and their times. Returns the first id, too.
@@ -114,7 +120,7 @@ impl Scene<'_> {
             let real = |word: String| self.names.iter().fold(word, |word, (name, real)| word.replace(name, real));
             let arguments: Vec<String> = words(&arguments.replace("LAST_ID", &last_id)).into_iter().map(real).collect();
             let ran = self.run(&arguments.iter().map(String::as_str).collect::<Vec<_>>());
-            let mut said = ran.stdout;
+            let mut said = without_ages(ran.stdout);
             for line in ran.stderr.lines() {
                 writeln!(said, "{}", format!("! {line}").trim_end()).unwrap();
             }
@@ -134,7 +140,7 @@ impl Scene<'_> {
     pub(super) fn check(&self, name: &str) {
         let path = root().join("tests/suite/cli").join(name);
         let recorded = std::fs::read_to_string(&path).unwrap();
-        let now = self.replay(&recorded, name == "security.txt");
+        let now = self.replay(&recorded, matches!(name, "security.txt" | "transactions.txt"));
         if std::env::var_os("UPDATE").is_some() {
             return std::fs::write(&path, &now).unwrap();
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tidegate_client::{
     Client, ConsumerConfig, Error, Fetch, NewRecord, NewTopic, OAuthClient, ProduceOptions, ProducerConfig,
-    RequestHeaders, Token, TokenSource, Until,
+    RequestHeaders, Step, Token, TokenSource, TransactionOptions, Until,
 };
 use tidegate_storage::io::Faulty;
 use tidegate_tests::cluster::TestNode;
@@ -138,6 +138,28 @@ async fn shared_work(client: &Client) -> Result<usize, Box<dyn std::error::Error
     Ok(count)
 }
 
+async fn transactions(client: &Client) -> Outcome {
+    client.create_topic("invoices", &NewTopic::default()).await?;
+    let step = Step::new().produce("orders", [NewRecord::text("paid").key("order-7")]);
+    let step = step.produce_at("invoices", 0, 0, [NewRecord::text("invoice 1")]); // Only if it has no record yet.
+    let committed = client.execute(&step, &TransactionOptions::default()).await?;
+    assert_eq!(committed.produced[1].results[0].offset, 0);
+
+    let mut worker = client.group_consumer("invoicing").topic("orders").from_earliest().build_worker();
+    loop {
+        let polled = worker.poll(Duration::from_secs(1)).await?;
+        if polled.records.is_empty() && polled.added.is_empty() {
+            break;
+        }
+        let invoices = polled.records.into_iter().map(|order| NewRecord::new(order.record.value));
+        worker.commit(Step::new().produce("invoices", invoices)).await?;
+    }
+    worker.leave().await?;
+
+    assert_eq!(client.describe_group("invoicing").await?.lag_records, 0);
+    Ok(())
+}
+
 /// The code on the page works against a node.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_code_works() {
@@ -149,6 +171,7 @@ async fn the_code_works() {
     an_exact_account(&client).await.unwrap();
     assert_eq!(many_records_out(&client).await.unwrap(), 1 + 1 + 1_000 + 100);
     assert_eq!(shared_work(&client).await.unwrap(), 1 + 1 + 1_000 + 100);
+    transactions(&client).await.unwrap();
     node.stop().await.unwrap();
 }
 

@@ -6,4 +6,5 @@ mod guide;
 mod https;
 mod reads;
 pub(crate) mod tokens;
+mod transactions;
 mod writes;

@@ -81,7 +81,7 @@ fn values(nodes: &Nodes, node: u8, topic: &str) -> Vec<Value> {
 
 /// Creates a topic whose partitions have these replicas, and waits until the first of each leads.
 #[track_caller]
-fn place(nodes: &Nodes, topic: &str, partitions: &[&[u8]], config: &Value) {
+pub(crate) fn place(nodes: &Nodes, topic: &str, partitions: &[&[u8]], config: &Value) {
     let node = partitions[0][0];
     let new = json!({"partitions": partitions.len(), "replication_factor": partitions[0].len(), "config": config});
     must(nodes, node, "PUT", &format!("/v1/topics/{topic}"), &new);

@@ -11,7 +11,9 @@ use tidegate_tests::http::Request;
 use tidegate_tests::nodes::Nodes;
 use tidegate_tests::process::{Process, copy_directory};
 
-use super::{call, command, must, values, write};
+use super::{call, command, must, place, values, write};
+
+const RECORDS: &str = "/v1/topics/t/partitions/0/records";
 
 fn fixture(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures").join(path)
@@ -24,12 +26,12 @@ fn a_directory_of_cluster_version_1_is_upgraded_in_place() {
     copy_directory(&fixture("data-directory-1"), &nodes.data(1));
     nodes.start_all().unwrap();
     let (_, plan) = command(&nodes, 1, "cluster upgrade plan");
-    assert!(plan.starts_with("cluster version 1; `tidegate cluster upgrade finalize` raises it to 6"), "{plan}");
+    assert!(plan.starts_with("cluster version 1; `tidegate cluster upgrade finalize` raises it to 7"), "{plan}");
     assert_eq!(call(&nodes, 1, "POST", "/v1/nodes/1/drain", &Value::Null).code(), "cluster-change-refused");
     nodes.start(2).unwrap();
     nodes.logs(2, "run `tidegate cluster upgrade finalize` first").unwrap();
     assert!(
-        command(&nodes, 1, "cluster upgrade finalize").1.starts_with("cluster version 6; there is nothing to finalize")
+        command(&nodes, 1, "cluster upgrade finalize").1.starts_with("cluster version 7; there is nothing to finalize")
     );
     nodes.healthy().unwrap();
     must(
@@ -136,6 +138,86 @@ fn a_directory_of_cluster_version_6_is_opened() {
     assert!(admin.must("GET", "/v1/security/producers", &Value::Null).unwrap().to_string().contains("meter"));
 }
 
+/// A directory of cluster version 7 has a committed, an aborted and an open transaction. The open one is aborted with
+/// its offset.
+#[test]
+fn a_directory_of_cluster_version_7_is_opened() {
+    let mut nodes = Nodes::new(1).unwrap();
+    copy_directory(&fixture("data-directory-7"), &nodes.data(1));
+    nodes.start_all().unwrap();
+    reads(&nodes, 1, &["committed", "plain"]);
+
+    let offset = json!({"topic": "t", "partition": 0, "expected_next_offset": 1, "next_offset": 2});
+    let step = json!({"group": {"id": "g", "offsets": [offset]}});
+    let execute = || Some(call(&nodes, 1, "POST", "/v1/transactions/execute", &step));
+    let answer = nodes.until("no offset is pending", || execute().filter(|it| it.code() != "transaction-conflict"));
+    assert_eq!(answer.unwrap().json()["state"], "committed");
+}
+
+/// Waits until a node returns these values for the topic `t`.
+fn reads(nodes: &Nodes, node: u8, expected: &[&str]) {
+    let has_them = |page: &Value| page["records"].as_array().unwrap().iter().map(|it| &it["value"]).eq(expected);
+    nodes.shows(node, &format!("{RECORDS}?offset=0"), has_them).unwrap();
+}
+
+/// The targets and bodies of requests that need cluster version 7. They expect one record in the topic `t`.
+fn requests_of_version_7() -> [(&'static str, Value); 4] {
+    [
+        ("/v1/topics/t/partitions/0/records?expected_offset=1", json!({"records": [{"value": "expected"}]})),
+        ("/v1/transactions/execute", json!({"produce": [{"topic": "t", "records": [{"value": "committed"}]}]})),
+        ("/v1/transactions", json!({})),
+        ("/v1/transactional-ids/worker", Value::Null),
+    ]
+}
+
+fn refuses_version_7(nodes: &Nodes, node: u8) {
+    for (target, body) in requests_of_version_7() {
+        let refusal = call(nodes, node, "POST", target, &body);
+        assert_eq!(refusal.code(), "cluster-change-refused", "{target}: {}", refusal.text());
+        assert!(refusal.text().contains("version 7; run `tidegate cluster upgrade finalize`"), "{}", refusal.text());
+    }
+    assert_eq!(call(nodes, node, "GET", "/v1/topics/__transaction_state", &Value::Null).status, 404);
+}
+
+fn finalize_and_use_version_7(nodes: &Nodes) {
+    assert_eq!(command(nodes, 1, "cluster upgrade finalize").0, 0);
+    for (target, body) in requests_of_version_7() {
+        must(nodes, 1, "POST", target, &body);
+    }
+    for node in nodes.ids() {
+        reads(nodes, node, &["first", "expected", "committed"]);
+    }
+}
+
+/// Transactions and conditions are refused with the command that enables them. After it, they work without a restart.
+/// Their longest timeout can be set before.
+#[test]
+fn transactions_wait_for_the_finalized_upgrade() {
+    let mut nodes = Nodes::new(1).unwrap();
+    copy_directory(&fixture("data-directory-2"), &nodes.data(1));
+    nodes.start_all().unwrap();
+    must(&nodes, 1, "PUT", "/v1/topics/t", &json!({"partitions": 1}));
+    write(&nodes, 1, "t", &json!("first"));
+
+    refuses_version_7(&nodes, 1);
+    assert_eq!(command(&nodes, 1, "cluster config set transaction.max.timeout.ms=20000").0, 0);
+    finalize_and_use_version_7(&nodes);
+
+    let begin = |timeout_ms| call(&nodes, 1, "POST", "/v1/transactions", &json!({"timeout_ms": timeout_ms})).status;
+    assert_eq!([20_000, 20_001].map(begin), [201, 422]);
+}
+
+/// Each node reads the only record of `t` in several ways, whichever program leads the partition.
+fn all_nodes_read(nodes: &Nodes) {
+    for node in nodes.ids() {
+        for position in ["offset=0", "tail=1", "timestamp=0"] {
+            let is_whole = |page: &Value| page["records"][0]["value"] == "first" && page["caught_up"] == true;
+            nodes.shows(node, &format!("{RECORDS}?{position}"), is_whole).unwrap();
+        }
+        nodes.shows(node, &format!("{RECORDS}?at=latest"), |page| page["next_offset"] == 1).unwrap();
+    }
+}
+
 /// A cluster of the program in `PREVIOUS` is upgraded node by node under load, and goes back the same way. Then it is
 /// upgraded for good.
 #[test]
@@ -146,10 +228,12 @@ fn the_previous_program_works_beside_this_one() {
     let current = std::mem::replace(&mut nodes.program, previous.clone());
     nodes.start_all().unwrap();
     let (_, plan) = command(&nodes, 1, "cluster upgrade plan");
-    let is_recent = (Versions::SUPPORTED.max - 1..=Versions::SUPPORTED.max)
-        .any(|version| plan.starts_with(&format!("cluster version {version};")));
-    assert!(is_recent, "the previous build is too old: {plan}");
+    let version = Versions::SUPPORTED.max - 1;
+    assert!(plan.starts_with(&format!("cluster version {version};")), "this is not the previous version: {plan}");
 
+    // Node 1 has no replica, so it asks a leader of the other program after each first step.
+    place(&nodes, "t", &[&[2, 3]], &json!({}));
+    write(&nodes, 1, "t", &json!("first"));
     let load = Load::start(&nodes, &[1, 2, 3]).unwrap();
     for program in [current.clone(), previous.clone(), current] {
         nodes.program = program;
@@ -158,18 +242,27 @@ fn the_previous_program_works_beside_this_one() {
             assert!(nodes.ended(node).unwrap().success());
             nodes.start_all().unwrap();
             load.progresses(&nodes).unwrap();
-            if nodes.program != previous && plan.starts_with("cluster version 5;") {
-                // This needs the new version, and the controller may be unable to read its command.
-                let refusal = call(&nodes, node, "DELETE", "/v1/security/producers?principal=User:a", &Value::Null);
-                assert_eq!(refusal.code(), "cluster-change-refused");
+            all_nodes_read(&nodes);
+            if nodes.program != previous {
+                refuses_version_7(&nodes, node);
+                // The previous program stores this config without knowing it.
+                let (code, said) = command(&nodes, node, "cluster config set transaction.max.timeout.ms=600000");
+                assert_eq!(code, 0, "{said}");
             }
         }
     }
 
-    assert_eq!(command(&nodes, 1, "cluster upgrade finalize").0, 0);
+    finalize_and_use_version_7(&nodes);
     load.progresses(&nodes).unwrap();
     nodes.kill_all().unwrap();
     nodes.start_all().unwrap();
     load.check(&nodes, 1).unwrap();
+    reads(&nodes, 1, &["first", "expected", "committed"]);
     nodes.same_metadata().unwrap();
+
+    nodes.kill(1).unwrap();
+    nodes.program = previous;
+    nodes.start(1).unwrap();
+    assert!(nodes.refuses_to_start(1).unwrap());
+    nodes.logs(1, "reads versions up to").unwrap();
 }

@@ -89,7 +89,7 @@ fn next(mut frame: impl FnMut() -> anyhow::Result<Value>) -> Value {
 
 /// The next frame, which has this `op`. `caught_up` is passed over.
 #[track_caller]
-fn expect(socket: &mut Socket, op: &str) -> Value {
+pub(crate) fn expect(socket: &mut Socket, op: &str) -> Value {
     let frame = std::iter::repeat_with(|| next(|| socket.frame()))
         .find(|frame| frame["op"] == op || frame["op"] != "caught_up")
         .unwrap();
@@ -98,14 +98,14 @@ fn expect(socket: &mut Socket, op: &str) -> Value {
 }
 
 #[track_caller]
-fn ask(socket: &mut Socket, frame: &Value, op: &str) -> Value {
+pub(crate) fn ask(socket: &mut Socket, frame: &Value, op: &str) -> Value {
     socket.send(frame).unwrap();
     expect(socket, op)
 }
 
 /// The node has nothing to send: a whole round lies between the two answers.
 #[track_caller]
-fn assert_quiet(socket: &mut Socket) {
+pub(crate) fn assert_quiet(socket: &mut Socket) {
     for t in 0..2 {
         assert_eq!(ask(socket, &json!({"op": "ping", "t": t}), "pong")["t"], t);
     }

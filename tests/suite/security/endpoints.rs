@@ -14,12 +14,14 @@ const TOPIC: &str = "flights";
 const GROUP: &str = "billing";
 const NO_HISTORY: &str = r#"{"logs":[],"removed":[]}"#;
 const ANY_ID: &str = "0199f0a8-5b1e-7c3d-8f2a-1b2c3d4e5f60";
-const EVERYTHING: [&str; 3] = ["allow all topic *", "allow all group *", "allow all cluster"];
+const EVERYTHING: [&str; 4] =
+    ["allow all topic *", "allow all group *", "allow all transactional_id *", "allow all cluster"];
 /// The only operations that need no credential.
 const PUBLIC: [&str; 3] = ["getLiveness", "getOpenApi", "getReadiness"];
 /// The only operations that need a credential and no right.
 const FOR_EVERY_USER: &str = "getLimits listNodes getNode listTopics listTopicStats kafkaRestListTopics listGroups listGroupStats \
-                              getCaller createToken listTokens revokeToken createTicket createSession deleteSession";
+                              getCaller createToken listTokens revokeToken createTicket createSession deleteSession \
+                              listTransactions getTransaction commitTransaction abortTransaction";
 /// Operations that cannot succeed on a lone node. Their problem comes after the check of the right.
 const REFUSED_LATER: [&str; 4] = ["addNode", "removeNode", "replaceNode", "revokeToken"];
 const BATCH: &[u8] = include_bytes!("../../fixtures/produce-frames/java_4.4.0_plain.batches");
@@ -66,8 +68,10 @@ impl Table {
             own.push(format!("allow {right}"));
         }
         match id {
-            // A producer id needs `write` on any topic.
-            _ if id.ends_with("Producer") => others = vec!["allow read topic *".to_owned()],
+            // A producer id and a transaction need `write` on any topic.
+            _ if id.ends_with("Producer") || matches!(id, "beginTransaction" | "begin") => {
+                others = vec!["allow read topic *".to_owned()]
+            }
             "beginRestore" => own.push(format!("allow delete topic {TOPIC}")),
             "alterTopic" => own.push(format!("allow alter_configs topic {TOPIC}")),
             "deleteOffsets" | "planReassignment" => own.push(format!("allow describe topic {TOPIC}")),
@@ -114,21 +118,11 @@ impl Table {
             .contains("{reassignment_id}")
             .then(|| self.node.admin.must("POST", "/v1/reassignments", &moves).unwrap());
         let number = begun.map(|begun| begun["reassignment_id"].to_string()).unwrap_or_default();
-        let values = [topic, group, "m", "0", "0", "1", "p", "alice", "0000000000000000", &number];
-        let names = [
-            "topic",
-            "group",
-            "member",
-            "partition",
-            "offset",
-            "node_id",
-            "name",
-            "user",
-            "token_id",
-            "reassignment_id",
-        ];
+        let values = [topic, group, "m", "0", "0", "1", "p", "alice", "0000000000000000", &number, "0", group];
+        let names =
+            "topic group member partition offset node_id name user token_id reassignment_id step transactional_id";
         let path = names
-            .iter()
+            .split(' ')
             .zip(values)
             .fold(template.to_owned(), |path, (name, value)| path.replace(&format!("{{{name}}}"), value));
         let query = match id {
@@ -149,6 +143,8 @@ impl Table {
             "produceBatches" => return request.header("content-type", content_type).body(BATCH),
             "produceRaw" | "produceStream" | "produceValues" => json!({"value": 1}),
             _ if id.to_lowercase().contains("produce") => json!({"records": [{"value": 1}]}),
+            "executeTransaction" | "writeTransactionStep" => json!({"produce": parts(topic)}),
+            "commitTransaction" => json!({"steps": 0}),
             "createTopic" => json!({"name": topic, "partitions": 1}),
             "alterTopic" | "alterClusterConfig" => json!({"config": {}}),
             "beginRestore" => json!({"topic_id": ANY_ID, "partitions": 1}),
@@ -179,6 +175,12 @@ impl Table {
         let access = description.rsplit_once("Access: ").unwrap().1.trim_matches('`');
         let (without, with) = self.users(id, access);
         let cursor = self.prepare(id, route.1);
+        let mut template = route.1.to_owned();
+        if template.contains("{transaction_id}") {
+            self.node.admin.alter("add", &format!("with-{id}"), &["allow write topic other"]).unwrap();
+            template = template.replace("{transaction_id}", &begin(&with));
+        }
+        let route = (route.0, template.as_str(), route.2);
         let [existing, missing] =
             [(TOPIC, GROUP), ("flights-none", "billing-none")].map(|names| self.request(route, names, &cursor));
         super::until_audit_is_written(&self.node.admin);
@@ -214,6 +216,14 @@ impl Table {
         statuses.push(answer.status);
         statuses
     }
+}
+
+fn begin(caller: &Caller) -> String {
+    caller.must("POST", "/v1/transactions", &NULL).unwrap()["transaction_id"].as_str().unwrap().to_owned()
+}
+
+fn parts(topic: &str) -> Value {
+    json!([{"topic": topic, "records": [{"value": 1}]}])
 }
 
 /// A response without what differs between two requests anyway.
@@ -269,6 +279,11 @@ fn frame(op: &str, token: &str) -> (Value, &'static str) {
         "subscribe" => (json!({"id": 1, "sub": 1, "topic": TOPIC, "from": {"at": "earliest"}}), "read topic"),
         "join" => (json!({"id": 1, "sub": 1, "group": GROUP, "member_id": "s", "topics": [TOPIC]}), "read group"),
         "produce" => (json!({"id": 1, "topic": TOPIC, "records": [{"value": 1}]}), "write topic"),
+        "execute" => (json!({"id": 1, "produce": parts(TOPIC)}), "write topic"),
+        "begin" => (json!({"id": 1}), "write topic"),
+        "step" => (json!({"id": 1, "transaction_id": "", "step": 0, "produce": parts(TOPIC)}), "write topic"),
+        "commit" => (json!({"id": 1, "transaction_id": "", "steps": 0}), ""),
+        "abort" => (json!({"id": 1, "transaction_id": ""}), ""),
         "auth" => (json!({"token": token}), ""),
         "ack" => (json!({"sub": 0, "cursor": "x"}), ""),
         "seek" => (json!({"sub": 0, "to": {"at": "earliest"}}), ""),
@@ -290,7 +305,7 @@ fn every_frame_needs_its_right() {
     for op in
         schemas.flat_map(|schema| schema["properties"]["op"]["enum"].as_array().unwrap()).map(|op| op.as_str().unwrap())
     {
-        let (frame, access) = frame(op, &table.node.admin.token);
+        let (mut frame, access) = frame(op, &table.node.admin.token);
         let mut outcomes = Vec::new();
         let hellos = table
             .strangers
@@ -307,7 +322,12 @@ fn every_frame_needs_its_right() {
         }
         if !access.is_empty() {
             let (without, with) = table.users(op, access);
-            for (caller, answers) in [(without, &["error"][..]), (with, &["ok", "produced"])] {
+            for (caller, answers) in
+                [(without, &["error"][..]), (with, &["ok", "produced", "committed", "begun", "stepped"])]
+            {
+                if let Some(id) = frame.get_mut("transaction_id") {
+                    *id = begin(&caller).into();
+                }
                 let mut socket = caller.socket().unwrap();
                 socket.send(&frame).unwrap();
                 outcomes.push(
@@ -320,6 +340,7 @@ fn every_frame_needs_its_right() {
         }
         print(op, &outcomes);
     }
-    let topic = table.node.admin.must("GET", &format!("/v1/topics/{TOPIC}"), &NULL).unwrap();
-    assert_eq!(topic["partitions"][0]["latest_offset"], 2, "only one frame has written");
+    let all = format!("/v1/topics/{TOPIC}/partitions/0/records?offset=1&isolation=read_uncommitted");
+    let page = table.node.admin.must("GET", &all, &NULL).unwrap();
+    assert_eq!(page["records"].as_array().unwrap().len(), 3, "only one produce, execute and step have written");
 }

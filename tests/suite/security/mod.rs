@@ -72,7 +72,7 @@ fn follow(socket: &mut Socket, sub: u32, topic: &str) {
 }
 
 /// Waits until a partition of the audit topic has an event with these fields. Returns all its events.
-fn audited(admin: &Caller, partition: u32, fields: &Value) -> Vec<Value> {
+pub(crate) fn audited(admin: &Caller, partition: u32, fields: &Value) -> Vec<Value> {
     let begun = Instant::now();
     let mut events = Vec::<Value>::new();
     while !events.iter().any(|event| fields.as_object().unwrap().iter().all(|(name, value)| event[name] == *value)) {

@@ -1,6 +1,6 @@
 //! Building a batch from records.
 
-use super::header::BatchHeader;
+use super::header::{BatchHeader, TRANSACTIONAL_BIT};
 use super::record_batch::RecordBatch;
 use crate::limits::BATCH_HEADER_BYTES;
 use crate::producer_id::ProducerStamp;
@@ -57,6 +57,12 @@ impl BatchBuilder {
     /// The batch, not compressed, from this producer. It must have a record.
     pub fn finish_for(self, stamp: ProducerStamp) -> RecordBatch {
         RecordBatch::new(self.header().with_producer(Some(stamp)), self.bytes)
+    }
+
+    /// The batch, not compressed, as a part of this producer's transaction. It must have a record.
+    pub fn finish_transactional(self, stamp: ProducerStamp) -> RecordBatch {
+        let header = BatchHeader { attributes: TRANSACTIONAL_BIT, ..self.header() };
+        RecordBatch::new(header.with_producer(Some(stamp)), self.bytes)
     }
 
     /// The batch, not compressed. It must have a record.

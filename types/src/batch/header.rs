@@ -202,7 +202,7 @@ impl BatchHeader {
             return Err(BatchError::Rule("control batches are written by the node alone"));
         }
         if self.is_transactional() {
-            return Err(BatchError::Rule("the batch belongs to a transaction, and the node has no transactions"));
+            return Err(BatchError::Rule("the batch belongs to a transaction, and only the node writes such batches"));
         }
         Ok(())
     }

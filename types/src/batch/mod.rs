@@ -18,6 +18,7 @@ mod header;
 mod record_batch;
 mod retain;
 mod stored;
+mod transactional;
 mod validate;
 
 pub use builder::BatchBuilder;

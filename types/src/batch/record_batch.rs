@@ -55,6 +55,11 @@ impl RecordBatch {
         false
     }
 
+    /// The largest timestamp of the records.
+    pub fn max_timestamp(&self) -> Timestamp {
+        Timestamp::from_millis(self.header.max_timestamp)
+    }
+
     /// The codec of the records.
     pub fn codec(&self) -> Codec {
         self.header.codec()
@@ -94,12 +99,12 @@ impl RecordBatch {
     }
 
     /// The same records, compressed with `codec`. The batch stays as it is if it would become larger than `bytes_max`,
-    /// and if it is a copy.
+    /// and if it is a copy or a marker.
     ///
     /// # Errors
     /// The codec's.
     pub fn recompress(self, codec: Codec, bytes_max: usize) -> std::io::Result<Self> {
-        if self.keeps_offset || self.header.codec() == codec {
+        if self.keeps_offset || self.header.is_control() || self.header.codec() == codec {
             return Ok(self);
         }
         let stored = StoredBatch { header: self.header, bytes: self.bytes.clone() };

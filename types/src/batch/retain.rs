@@ -7,7 +7,7 @@
 
 use super::builder::put_record;
 use super::error::BatchError;
-use super::header::{BatchHeader, DELETE_HORIZON_BIT};
+use super::header::{BatchHeader, CONTROL_BIT, DELETE_HORIZON_BIT, TRANSACTIONAL_BIT};
 use super::record_batch::RecordBatch;
 use super::stored::{StoredBatch, each_record};
 use crate::compression::{Codec, CompressionError};
@@ -73,10 +73,10 @@ impl StoredBatch {
         Ok(without.map_or(Retained::Whole, Retained::Rewritten))
     }
 
-    /// The batch without its records. It keeps the batch's offsets in the log.
+    /// The batch without its records. It keeps the batch's offsets in the log, and belongs to no transaction.
     #[must_use]
     pub fn emptied(&self) -> Self {
-        let attributes = self.header.attributes & !(0b111 | DELETE_HORIZON_BIT);
+        let attributes = self.header.attributes & !(0b111 | DELETE_HORIZON_BIT | TRANSACTIONAL_BIT | CONTROL_BIT);
         let header = BatchHeader { attributes, base_timestamp: -1, record_count: 0, ..self.header };
         stored(header, vec![0; BATCH_HEADER_BYTES])
     }
@@ -153,7 +153,7 @@ impl StoredBatch {
     }
 }
 
-fn stored(header: BatchHeader, bytes: Vec<u8>) -> StoredBatch {
+pub(super) fn stored(header: BatchHeader, bytes: Vec<u8>) -> StoredBatch {
     let RecordBatch { header, bytes, .. } = RecordBatch::new(header, bytes);
     StoredBatch { header, bytes }
 }

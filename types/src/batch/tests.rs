@@ -57,6 +57,26 @@ fn one_record_gives_the_golden_bytes() {
     assert_eq!(written(&batch), unhex(V1));
 }
 
+/// Markers have Kafka's bytes, also in a topic with a codec.
+#[test]
+fn markers_are_golden() {
+    for (hex, outcome) in [(COMMIT, crate::Outcome::Commit), (ABORT, crate::Outcome::Abort)] {
+        let golden = stored(unhex(hex));
+        let header = golden.header;
+        let [.., coordinator_epoch, _] = golden.bytes()[..] else { panic!("a marker has a value") };
+        let producer = crate::ProducerEpoch { id: header.producer_id, epoch: header.producer_epoch };
+        let time = Timestamp::from_millis(header.max_timestamp);
+
+        let marker = RecordBatch::marker(producer, outcome, LeaderEpoch::new(coordinator_epoch.into()), time);
+        let marker = marker.recompress(Codec::Gzip, usize::MAX).unwrap();
+        let marker = marker.sequence(header.first_offset(), LeaderEpoch::new(header.leader_epoch)).unwrap();
+
+        assert_eq!(written(&marker), unhex(hex));
+        assert_eq!([marker.outcome(), golden.outcome()], [Some(outcome); 2]);
+    }
+    assert_eq!(stored(unhex(V2)).outcome(), None);
+}
+
 /// Every golden batch is read with its fields, and its CRC is right.
 #[test]
 fn golden_batches_read_back() {

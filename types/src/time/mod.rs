@@ -18,6 +18,12 @@ impl Timestamp {
         Self(millis)
     }
 
+    /// The time that is `duration` later.
+    #[must_use]
+    pub fn after(self, duration: Duration) -> Self {
+        Self(self.0.saturating_add(i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)))
+    }
+
     pub const fn millis(self) -> i64 {
         self.0
     }

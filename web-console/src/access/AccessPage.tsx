@@ -23,6 +23,8 @@ import { Dialog } from '../ui/Dialog';
 import { Empty, Failure, Loaded } from '../ui/Failure';
 import { Page, Section } from '../ui/Page';
 
+const RESOURCE_TYPES = ['topic', 'group', 'transactional_id', 'cluster'];
+
 /** Each table has the first page of its list. */
 const query = { limit: 1_000 };
 const OPERATIONS = ['read', 'write', 'create', 'delete', 'alter', 'describe', 'describe_configs', 'alter_configs'];
@@ -211,7 +213,7 @@ function Check() {
         <Group gap="xs" align="end">
           <TextInput name="principal" label={t('Principal')} defaultValue={useCaller()?.principal} required withAsterisk={false} />
           <NativeSelect name="operation" label={t('Operation')} data={OPERATIONS} />
-          <NativeSelect name="resource_type" label={t('Resource')} data={['topic', 'group', 'cluster']} />
+          <NativeSelect name="resource_type" label={t('Resource')} data={RESOURCE_TYPES} />
           <TextInput name="name" label={t('Name')} />
           <Button type="submit" loading={check.isPending}>
             {t('Check')}

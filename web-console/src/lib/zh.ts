@@ -2,10 +2,12 @@
 
 import { access } from './access.zh';
 import { replication } from './replication.zh';
+import { transactions } from './transactions.zh';
 
 export const zh = {
   ...access,
   ...replication,
+  ...transactions,
   'Follow this topic live': '实时跟踪此主题',
   'Produce a record': '写入记录',
   'Change configs': '修改配置',

@@ -47,7 +47,15 @@ export function RecordDrawer({ id }: { id: string }) {
     >
       <Loaded query={query}>
         {(row) =>
-          row ? <Detail key={id} row={row} /> : <Empty title={t('There is no record at this offset. It may have been deleted.')} />
+          row ? (
+            <Detail key={id} row={row} />
+          ) : (
+            <Empty title={t('There is no record at this offset. It may have been deleted.')}>
+              <Text size="sm" c="dimmed">
+                {t('Markers and uncommitted records of transactions take offsets too, and are not shown.')}
+              </Text>
+            </Empty>
+          )
         }
       </Loaded>
     </Drawer>
@@ -62,7 +70,8 @@ function Detail({ row }: { row: Row }) {
   const { partition, offset } = row;
   const value = useMemo(() => valueBytes(row), [row]);
   const text = row.value ?? row.text;
-  const json = useMemo(() => (internal ? describeGroupRecord(row) : (row.value ?? asJson(row.text))), [row]);
+  const isOfGroups = topic === '__consumer_offsets';
+  const json = useMemo(() => (isOfGroups ? describeGroupRecord(row) : (row.value ?? asJson(row.text))), [row]);
   const isBinary = row.base64 !== undefined;
   const all: [name: string, label: string, content: ReactNode][] = [
     ['tree', t('Tree'), json && <JsonTree json={json} />],

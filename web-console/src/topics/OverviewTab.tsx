@@ -10,7 +10,7 @@ import { Loaded } from '../ui/Failure';
 import { Figures, Section } from '../ui/Page';
 import { describeValue } from '../configs/known';
 import { Partitions } from './Partitions';
-import { offsetCount, sizeBytes, useTopic } from './topic';
+import { hasMarkers, offsetCount, sizeBytes, useTopic } from './topic';
 
 export function OverviewTab() {
   const topic = useTopic();
@@ -22,7 +22,7 @@ export function OverviewTab() {
     <>
       <Figures
         items={[
-          [t('Records'), count(offsetCount(topic))],
+          [t(hasMarkers(topic) ? 'Offsets' : 'Records'), count(offsetCount(topic))],
           [t('Size'), bytes(sizeBytes(topic))],
           [t('Written'), rate(history.data?.current.records_in)],
           [t('Read'), rate(history.data?.current.records_out)],

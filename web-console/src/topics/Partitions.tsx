@@ -13,6 +13,7 @@ import { bytes, count } from '../lib/format';
 import { curl, tidegate } from '../lib/shell';
 import { t } from '../lib/text';
 import { useDialog } from '../lib/url';
+import { useWaits, type Wait, WaitsFor } from '../transactions/Waits';
 import { CopyMenu } from '../ui/Copy';
 import { Amount, type Column, DataTable } from '../ui/DataTable';
 import { Section } from '../ui/Page';
@@ -28,7 +29,7 @@ export function Partitions() {
   const moving = new Map(moves.flatMap((move) => move.moving.filter((it) => it.topic === topic.name)).map((it) => [it.partition, it]));
   // Moves are polled more often than the topic.
   useDidUpdate(() => void queries.invalidateQueries(topicQuery(topic.name)), [moving.size]);
-  const states: Record<string, string> = { online: t('Online'), 'read-only': t('Takes no writes'), offline: t('Offline') };
+  const waits = new Map(useWaits().map((wait) => [wait.partition, wait]));
   const size = sizeBytes(topic);
   const actions = (
     <>
@@ -50,7 +51,7 @@ export function Partitions() {
         </Link>
       ),
     },
-    { title: t('State'), cell: ({ state }) => <span className={state === 'online' ? 'good' : 'bad'}>{states[state] ?? state}</span> },
+    { title: t('State'), cell: (row) => <State state={row.state} wait={waits.get(row.partition)} /> },
     { title: t('Leader'), isMinor: !isCluster, cell: (row) => row.leader ?? '–' },
     {
       title: t('Replicas'),
@@ -94,6 +95,21 @@ export function Partitions() {
       )}
     </>
   );
+}
+
+function State({ state, wait }: { state: string; wait?: Wait }) {
+  const states: Record<string, string> = {
+    online: t('Online'),
+    'read-only': t('Takes no writes'),
+    offline: t('Offline'),
+  };
+  if (state === 'online' && wait)
+    return (
+      <span className="warning">
+        <WaitsFor wait={wait} />
+      </span>
+    );
+  return <span className={state === 'online' ? 'good' : 'bad'}>{states[state] ?? state}</span>;
 }
 
 function PartitionMenu({ row: { partition, leader }, isMoving }: { row: PartitionDetail; isMoving: boolean }) {

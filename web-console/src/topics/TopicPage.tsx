@@ -4,17 +4,20 @@ import { Alert, Button, Menu } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
 import { Link, Outlet, useParams } from '@tanstack/react-router';
 import { ChevronDown, Send } from 'lucide-react';
-import { topicQuery } from '../api';
+import { type TopicDetail, topicQuery } from '../api';
 import { Faults } from '../cluster/Faults';
 import { bytes } from '../lib/format';
 import { t } from '../lib/text';
 import { useDialog } from '../lib/url';
 import { ProduceDialog } from '../records/ProduceDialog';
+import { WaitsAlert } from '../transactions/Waits';
 import { Loaded } from '../ui/Failure';
 import { Page } from '../ui/Page';
 import { CreateDialog, DeleteDialog, PartitionsDialog } from './dialogs';
-import { offsetCount, sizeBytes, TopicContext } from './topic';
+import { hasMarkers, offsetCount, sizeBytes, TopicContext } from './topic';
 import { TrimDialog } from './TrimDialog';
+
+const countText = (topic: TopicDetail) => (hasMarkers(topic) ? '{n} {n|offset|offsets}' : '{n} {n|record|records}');
 
 export function TopicPage() {
   const params = useParams({ from: '/topics/$topic' });
@@ -53,6 +56,7 @@ export function TopicPage() {
           <TopicContext value={topic} key={topic.topic_id}>
             {topic.restoring && <Alert color="yellow">{t('The topic is closed until its restore has finished.')}</Alert>}
             <Faults health={topic.health} limit={3} />
+            <WaitsAlert />
             <nav aria-label={t('Topic')}>
               <Link to="/topics/$topic" {...tab}>
                 {t('Records')}
@@ -64,8 +68,8 @@ export function TopicPage() {
                 {t('Configs')}
               </Link>
               <span className="wide dimmed summary">
-                {t('{n} {n|partition|partitions}', { n: topic.partitions.length })} ·{' '}
-                {t('{n} {n|record|records}', { n: offsetCount(topic) })} · {bytes(sizeBytes(topic))}
+                {t('{n} {n|partition|partitions}', { n: topic.partitions.length })} · {t(countText(topic), { n: offsetCount(topic) })} ·{' '}
+                {bytes(sizeBytes(topic))}
               </span>
             </nav>
             <Outlet />

@@ -31,11 +31,11 @@ export function TrimDialog() {
       for (const { partition } of topic.partitions.filter((it) => !form.partition || String(it.partition) === form.partition)) {
         const query = { time: { timestamp: form.time }, offset: {}, all: { at: 'latest' as const } }[form.mode];
         const found = await call(getOffsets({ path: { topic: topic.name, partition }, query, signal }));
-        const wanted = (form.mode === 'offset' ? toInteger(form.offset) : found.offset) ?? found.latest_offset;
+        const wanted = (form.mode === 'offset' ? toInteger(form.offset) : found.offset) ?? found.last_stable_offset;
         rows.push({
           partition,
           before: found.earliest_offset,
-          after: Math.max(found.earliest_offset, Math.min(wanted, found.latest_offset)),
+          after: Math.max(found.earliest_offset, Math.min(wanted, found.last_stable_offset)),
         });
       }
       return rows;

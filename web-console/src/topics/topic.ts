@@ -7,9 +7,12 @@ export const TopicContext = createContext<TopicDetail | undefined>(undefined);
 
 export const useTopic = () => use(TopicContext)!;
 
-/** The number of offsets in the partitions whose end is known. A compacted topic has fewer records. */
+/** The number of offsets in the partitions whose end is known. There may be fewer records. */
 export const offsetCount = (topic: TopicDetail) =>
-  topic.partitions.reduce((sum, it) => sum + (it.latest_offset === undefined ? 0 : it.latest_offset - (it.earliest_offset ?? 0)), 0);
+  topic.partitions.reduce((sum, it) => sum + Math.max(0, (it.latest_offset ?? 0) - (it.earliest_offset ?? 0)), 0);
+
+/** Whether some of these offsets are certainly markers, or records that nobody can read. */
+export const hasMarkers = (topic: TopicDetail) => topic.partitions.some((it) => it.records_end !== it.latest_offset);
 
 export const hasUnknownEnd = (topic: TopicDetail) => topic.partitions.some((it) => it.latest_offset === undefined);
 

@@ -10,6 +10,7 @@ import { type Message, t } from '../lib/text';
 const NEEDED: Record<string, Message> = {
   topic: 'You need the right "{operation}" on the topic {name}.',
   group: 'You need the right "{operation}" on the group {name}.',
+  transactional_id: 'You need the right "{operation}" on the transactional id {name}.',
   cluster: 'You need the right "{operation}" on the cluster.',
 };
 

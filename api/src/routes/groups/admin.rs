@@ -126,7 +126,7 @@ struct GroupPartition {
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     next_offset: Option<u64>,
-    /// The end of the partition. Absent if the partition is not available.
+    /// The last stable offset of the partition. Absent if the partition is not available.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     latest_offset: Option<u64>,

@@ -1,30 +1,21 @@
 //! The offsets of consumer groups: reading, committing, resetting and deleting them.
 
-use std::collections::HashSet;
-
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
-use tidegate_cluster::{OffsetCommit, ResetTarget, StartPosition};
-use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition};
+use tidegate_cluster::{ResetTarget, StartPosition};
+use tidegate_types::{Offset, TopicName};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::error::ApiError;
-use crate::request::{GroupMemberPath, GroupPath, Json, NoParameters, Query, require_range};
+use crate::request::{GroupMemberPath, GroupPath, Json, NoParameters, Query};
 use crate::response::json::JsonBody;
 use crate::routes::read::fetch::query::End;
+use crate::schemas::commits::{OffsetItem, commits};
 use crate::schemas::groups::parse_topics;
 use crate::state::ApiState;
-
-/// Offsets that one request changes.
-const OFFSETS_MAX: usize = 10_000;
-/// The length of all `metadata` of a request. The offsets of a request are written together, so they have to fit into
-/// one batch.
-const ALL_METADATA_BYTES_MAX: usize = 1 << 20;
-/// As Kafka's `offset.metadata.max.bytes`.
-const METADATA_BYTES_MAX: usize = 4_096;
 
 pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new()
@@ -51,28 +42,6 @@ struct CommitMemberOffsets {
     /// The offsets. All are committed, or none.
     #[schema(max_items = 10_000)]
     offsets: Vec<OffsetItem>,
-}
-
-/// An offset to commit.
-#[derive(Debug, Deserialize, ToSchema)]
-#[schema(example = json!({"topic": "orders", "partition": 0, "next_offset": 1042, "expected_next_offset": 1000}))]
-struct OffsetItem {
-    /// The topic.
-    topic: String,
-    /// The partition.
-    partition: u32,
-    /// The offset of the next record to read.
-    #[schema(maximum = 9_007_199_254_740_991_i64)]
-    next_offset: u64,
-    /// The leader epoch of the last record that was read.
-    #[schema(nullable = false, minimum = 0)]
-    leader_epoch: Option<i32>,
-    /// Any text, which `getGroup` returns.
-    #[schema(nullable = false, max_length = 4096)]
-    metadata: Option<String>,
-    /// The offset that is committed now. If it is another one, nothing is changed: 409 `offset-changed`.
-    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
-    expected_next_offset: Option<u64>,
 }
 
 /// The committed offsets of a group. `commitOffsets` accepts the same object.
@@ -286,46 +255,4 @@ async fn commit_member_offsets(
     let commits = commits(body.value.offsets)?;
     state.gateway()?.commit_offsets(&path.group, Some((path.member, cursor)), commits).await?;
     Ok(StatusCode::NO_CONTENT)
-}
-
-fn commits(offsets: Vec<OffsetItem>) -> Result<Vec<OffsetCommit>, ApiError> {
-    require_range("/offsets", offsets.len(), 1, OFFSETS_MAX)?;
-    let commits =
-        offsets.into_iter().enumerate().map(|(index, item)| item.into_commit(index)).collect::<Result<Vec<_>, _>>()?;
-    if commits.iter().map(|commit| commit.metadata.len()).sum::<usize>() > ALL_METADATA_BYTES_MAX {
-        let detail = format!("the metadata of all offsets has at most {ALL_METADATA_BYTES_MAX} bytes");
-        return Err(ApiError::invalid("/offsets", "too-long", detail));
-    }
-    let mut partitions = HashSet::new();
-    if let Some(index) = commits.iter().position(|commit| !partitions.insert(&commit.partition)) {
-        let detail = format!("{} has another offset in this request", commits[index].partition);
-        return Err(ApiError::invalid(format!("/offsets/{index}"), "duplicate", detail));
-    }
-    Ok(commits)
-}
-
-impl OffsetItem {
-    fn into_commit(self, index: usize) -> Result<OffsetCommit, ApiError> {
-        let invalid = |field: &str, code: &'static str, detail: String| {
-            ApiError::invalid(format!("/offsets/{index}/{field}"), code, detail)
-        };
-        let topic = TopicName::new(&self.topic).map_err(|error| invalid("topic", "topic-name", error.to_string()))?;
-        let offset = |field: &str, offset: u64| {
-            Offset::new(offset).ok_or_else(|| invalid(field, "out-of-range", "offsets lie below 2^53".to_owned()))
-        };
-        let metadata = self.metadata.unwrap_or_default();
-        if metadata.len() > METADATA_BYTES_MAX {
-            return Err(invalid("metadata", "too-long", format!("it has at most {METADATA_BYTES_MAX} bytes")));
-        }
-        if self.leader_epoch.is_some_and(|epoch| epoch < 0) {
-            return Err(invalid("leader_epoch", "out-of-range", "epochs are not negative".to_owned()));
-        }
-        Ok(OffsetCommit {
-            partition: TopicPartition { topic, partition: PartitionIndex::new(self.partition) },
-            next_offset: offset("next_offset", self.next_offset)?,
-            leader_epoch: self.leader_epoch.map(LeaderEpoch::new),
-            metadata,
-            expected: self.expected_next_offset.map(|expected| offset("expected_next_offset", expected)).transpose()?,
-        })
-    }
 }

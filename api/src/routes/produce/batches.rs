@@ -69,6 +69,7 @@ pub(crate) enum Producers {
 /// are checked first. Then either all batches are written, with new offsets, or none. A batch with a producer id
 /// (`initProducer`), an epoch and a base sequence must be alone in its request. Such a request can be repeated and is
 /// written only once. To copy fetched batches, use `producers=drop`. To keep their offsets too, use `expected_offset`.
+/// Markers and the batches of transactions are refused.
 #[utoipa::path(
     post, path = "/v1/topics/{topic}/partitions/{partition}/batches", operation_id = "produceBatches", tag = "records",
     params(PartitionPath, ProduceBatchesQuery, KeyHeader),

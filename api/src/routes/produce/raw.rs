@@ -18,7 +18,7 @@ use crate::error::ApiError;
 use crate::produce::idempotency_headers::{KeyHeader, RequestTarget, read_identity};
 use crate::produce::problem::{Form, produce_problem};
 use crate::produce::response::{ProduceResponse, respond};
-use crate::produce::submit::{AckOptions, AcksName, utf8};
+use crate::produce::submit::{AckOptions, AcksName, read_condition, utf8};
 use crate::records::cloud_events::Batch;
 use crate::records::kept_headers::KeptHeaders;
 use crate::records::read_raw::{RawRecord, RawValue};
@@ -52,6 +52,9 @@ pub(crate) struct ProduceRawQuery {
     /// Maximum time to wait for the acknowledgement, in ms.
     #[param(nullable = false, minimum = 1, maximum = 120_000, default = 30_000)]
     pub(super) timeout_ms: Option<u64>,
+    /// A condition, as in `produceToPartition`. It needs a partition.
+    #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    pub(super) expected_offset: Option<u64>,
 }
 
 /// Produce the body as one record
@@ -99,6 +102,7 @@ pub(super) async fn produce_body(
     body: Body,
 ) -> Result<Response, ApiError> {
     let waiting = AckOptions::new(query.acks, query.timeout_ms, state.limits())?;
+    let expected_offset = read_condition(query.expected_offset, waiting.acks, '?')?;
     let identity = read_identity(&headers, RequestTarget::Topic, waiting.acks)?;
     let partition = query.partition;
     let kept = KeptHeaders::parse(query.keep_headers.as_deref())?;
@@ -113,8 +117,15 @@ pub(super) async fn produce_body(
     let gateway = state.gateway()?;
     let json_depth = state.limits().json_depth;
     let work = Work::Bytes(body.len());
-    let options =
-        gateway.route(&topic, ProduceOptions { identity, request_bytes: body.len(), ..waiting.options() }).await?;
+    let options = ProduceOptions {
+        identity,
+        // Only a condition needs it here. The record names its partition itself.
+        partition: expected_offset.and(record.partition),
+        expected_offset,
+        request_bytes: body.len(),
+        ..waiting.options()
+    };
+    let options = gateway.route(&topic, options).await?;
     let pending = if work.is_inline() {
         let pending = submit(gateway, &topic, options, &record, &body, json_depth)?;
         drop(record);

@@ -15,7 +15,7 @@ use crate::error::ApiError;
 use crate::produce::idempotency_headers::{KeyHeader, ProducerHeaders, RequestTarget, read_identity};
 use crate::produce::problem::{Form, produce_problem};
 use crate::produce::response::{ProduceResponse, respond};
-use crate::produce::submit::{AckOptions, AcksName, submit_json};
+use crate::produce::submit::{AckOptions, AcksName, read_condition, submit_json};
 use crate::records::schemas::ProduceRequest;
 use crate::request::{Handling, PartitionPath, Query, TopicPath, partition_of, read_body, require_json};
 use crate::state::ApiState;
@@ -36,6 +36,25 @@ pub(crate) struct ProduceQuery {
     /// Maximum time to wait for the acknowledgement, in ms.
     #[param(nullable = false, minimum = 1, maximum = 120_000, default = 30_000)]
     pub(crate) timeout_ms: Option<u64>,
+}
+
+/// The acknowledgement that a produce to one partition waits for, its timeout, and its condition.
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default)]
+pub(crate) struct ProduceToPartitionQuery {
+    /// When to respond: `all` (default) after the records have the topic's durability, `leader` after the leader's
+    /// write, `none` at once.
+    #[param(inline, nullable = false)]
+    acks: Option<AcksName>,
+    /// Maximum time to wait for the acknowledgement, in ms.
+    #[param(nullable = false, minimum = 1, maximum = 120_000, default = 30_000)]
+    timeout_ms: Option<u64>,
+    /// The offset up to which the client has read the partition. If a record stands at or after it, or the log is
+    /// shorter, nothing is written, and the response is 409 `offset-mismatch`. While a transaction is open in the
+    /// partition, the response is 409 `transaction-conflict`.
+    #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    expected_offset: Option<u64>,
 }
 
 /// Produce records
@@ -59,7 +78,7 @@ pub(crate) async fn produce_records(
     request: Request,
 ) -> Result<Response, ApiError> {
     let topic = state.gateway()?.topic(path.topic.as_str())?;
-    produce_json(&state, topic, None, &query, request).await
+    produce_json(&state, topic, None, None, &query, request).await
 }
 
 /// Produce records to a partition
@@ -69,7 +88,7 @@ pub(crate) async fn produce_records(
 /// four requests that arrive too early are held for at most one second, until the missing ones arrive.
 #[utoipa::path(
     post, path = "/v1/topics/{topic}/partitions/{partition}/records", operation_id = "produceToPartition", tag = "records",
-    params(PartitionPath, ProduceQuery, KeyHeader, ProducerHeaders),
+    params(PartitionPath, ProduceToPartitionQuery, KeyHeader, ProducerHeaders),
     request_body(content = ProduceRequest, content_type = "application/json"),
     responses(
         (status = 200, description = "All records are written, with the durability that `durability` names", body = ProduceResponse),
@@ -79,21 +98,25 @@ pub(crate) async fn produce_records(
 pub(crate) async fn produce_to_partition(
     state: ApiState,
     path: PartitionPath,
-    Query(query): Query<ProduceQuery>,
+    Query(query): Query<ProduceToPartitionQuery>,
     request: Request,
 ) -> Result<Response, ApiError> {
     let topic = partition_of(state.gateway()?, path.topic.as_str(), path.partition)?;
-    produce_json(&state, topic, Some(path.partition), &query, request).await
+    let ProduceToPartitionQuery { acks, timeout_ms, expected_offset } = query;
+    produce_json(&state, topic, Some(path.partition), expected_offset, &ProduceQuery { acks, timeout_ms }, request)
+        .await
 }
 
 async fn produce_json(
     state: &ApiState,
     topic: Arc<Topic>,
     partition: Option<PartitionIndex>,
+    expected_offset: Option<u64>,
     query: &ProduceQuery,
     request: Request,
 ) -> Result<Response, ApiError> {
     let waiting = AckOptions::new(query.acks, query.timeout_ms, state.limits())?;
+    let expected_offset = read_condition(expected_offset, waiting.acks, '?')?;
     let (parts, body) = request.into_parts();
     let target = if partition.is_some() { RequestTarget::Partition } else { RequestTarget::Topic };
     let identity = read_identity(&parts.headers, target, waiting.acks)?;
@@ -103,8 +126,8 @@ async fn produce_json(
     let gateway = state.gateway()?;
     let request_bytes = body.len();
     let (pending, ignored) = {
-        let options =
-            gateway.route(&topic, ProduceOptions { identity, partition, request_bytes, ..waiting.options() }).await?;
+        let options = ProduceOptions { identity, partition, expected_offset, request_bytes, ..waiting.options() };
+        let options = gateway.route(&topic, options).await?;
         let own_gateway = gateway.clone();
         let topic = Arc::clone(&topic);
         let json_depth = state.limits().json_depth;

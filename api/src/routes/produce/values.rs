@@ -31,7 +31,7 @@ use super::write_values::{BodyLayout, ValueBody, write_values};
 use crate::error::ApiError;
 use crate::produce::idempotency_headers::{KeyHeader, RequestTarget, read_identity};
 use crate::produce::response::StreamResponse;
-use crate::produce::submit::{AckOptions, AcksName};
+use crate::produce::submit::{AckOptions, AcksName, read_condition};
 use crate::records::event_fields::EventFields;
 use crate::records::kept_headers::KeptHeaders;
 use crate::records::schemas::RawBytes;
@@ -77,6 +77,9 @@ struct ProduceValuesQuery {
     /// Maximum time to wait for the acknowledgement, in ms.
     #[param(nullable = false, minimum = 1, maximum = 120_000, default = 30_000)]
     timeout_ms: Option<u64>,
+    /// A condition, as in `produceToPartition`. It needs a partition.
+    #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    expected_offset: Option<u64>,
 }
 
 /// Produce plain events
@@ -87,9 +90,9 @@ struct ProduceValuesQuery {
 /// is JSON; any other is text. So log shippers need no template. CloudEvents are written and answered as by
 /// `produceRaw`.
 ///
-/// A JSON body, and any body with a `Content-Length` or an `Idempotency-Key`, is checked before it is written: after a
-/// 4xx response, nothing is written. Other lines are written as they arrive, as in `produceStream`. A repeated request
-/// with the same `Idempotency-Key` is written only once.
+/// A JSON body, and any body with a `Content-Length`, an `Idempotency-Key` or an `expected_offset`, is checked before
+/// it is written: after a 4xx response, nothing is written. Other lines are written as they arrive, as in
+/// `produceStream`. A repeated request with the same `Idempotency-Key` is written only once.
 #[utoipa::path(
     post, path = "/v1/topics/{topic}/values", operation_id = "produceValues", tag = "records",
     params(TopicPath, ProduceValuesQuery, KeyHeader),
@@ -111,8 +114,8 @@ async fn produce_values(
         if !fields.is_empty() {
             return Err(ApiError::malformed_parameter("key", "the key of a CloudEvent is its attribute partitionkey"));
         }
-        let ProduceValuesQuery { partition, keep_headers, acks, timeout_ms, .. } = query;
-        let query = ProduceRawQuery { partition, keep_headers, acks, timeout_ms };
+        let ProduceValuesQuery { partition, keep_headers, acks, timeout_ms, expected_offset, .. } = query;
+        let query = ProduceRawQuery { partition, keep_headers, acks, timeout_ms, expected_offset };
         let (parts, body) = request.into_parts();
         return produce_body(&state, path.topic.as_str(), &query, parts.headers, body).await;
     }
@@ -123,7 +126,8 @@ async fn produce_values(
     let fields = fields.keeping(&KeptHeaders::parse(query.keep_headers.as_deref())?, &parts.headers);
     let identity = read_identity(&parts.headers, RequestTarget::Topic, waiting.acks)?;
     let stated = stated_layout(&parts.headers)?;
-    let options = ProduceOptions { identity, partition, ..waiting.options() };
+    let expected_offset = read_condition(query.expected_offset, waiting.acks, '?')?;
+    let options = ProduceOptions { identity, partition, expected_offset, ..waiting.options() };
     match read(&state, &parts, body, stated, &fields, &options).await? {
         Arrival::Whole(layout, text, _permit) => {
             write_values(&state, &topic, options, waiting, ValueBody { text, layout, fields }).await
@@ -167,10 +171,11 @@ async fn read(
         None => BodyLayout::Text,
     };
     // Under a key, the records must not depend on how the body is sent: a proxy may add or remove its length.
-    let is_keyed = !options.identity.is_none();
-    if stated == Some(BodyLayout::Json) || is_keyed || parts.headers.contains_key(CONTENT_LENGTH) {
+    // A condition applies to one append.
+    let is_one_piece = !options.identity.is_none() || options.expected_offset.is_some();
+    if stated == Some(BodyLayout::Json) || is_one_piece || parts.headers.contains_key(CONTENT_LENGTH) {
         let (text, permit) = read_body(state, &parts.headers, body).await.map_err(|error| match error.code() {
-            ErrorCode::BodyTooLarge if stated != Some(BodyLayout::Json) && !is_keyed => error
+            ErrorCode::BodyTooLarge if stated != Some(BodyLayout::Json) && !is_one_piece => error
                 .adding("lines are written as they arrive, without such a limit, if the request has no Content-Length (curl -X POST -T -)"),
             _ => error,
         })?;

@@ -7,6 +7,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use serde::Deserialize;
+use tidegate_cluster::Isolation;
 use tidegate_types::Timestamp;
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -140,6 +141,7 @@ impl ExportQuery {
         let only = key_partition(&topic, self.key_partition_only, self.key.as_deref(), '?')?;
         let ranges = choose_ranges(&topic, Some(partitions.into_iter().map(range).collect()), only)?;
         let conditions = Conditions {
+            isolation: Isolation::Committed,
             order: self.order.unwrap_or_default(),
             filter: self.take_filter().compile('?')?,
             from: self.from_timestamp.map(Timestamp::from_millis),

@@ -21,7 +21,7 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 struct OffsetsQuery {
-    /// Look up the `earliest` offset, the `latest` (the high watermark), or that of the record with the largest
+    /// Look up the `earliest` offset, the `latest` (the last stable offset), or the record with the largest
     /// timestamp (`max_timestamp`). While acknowledged records may be above the high watermark, `latest` gets 503
     /// `leader-unavailable`. So does a lookup without a match.
     #[param(inline, nullable = false)]
@@ -37,7 +37,7 @@ struct OffsetsQuery {
 enum OffsetParam {
     /// The earliest offset.
     Earliest,
-    /// The high watermark.
+    /// The last stable offset.
     Latest,
     /// The record with the largest timestamp.
     MaxTimestamp,
@@ -63,19 +63,23 @@ impl OffsetsQuery {
 
 /// A partition's offsets.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({"partition": 0, "earliest_offset": 0, "latest_offset": 84_194, "last_stable_offset": 84_194, "leader_epoch": 0}))]
+#[schema(example = json!({"partition": 0, "earliest_offset": 0, "latest_offset": 84_194, "last_stable_offset": 84_194,
+    "records_end": 84_194, "leader_epoch": 0}))]
 struct PartitionOffsets {
     /// The partition.
     partition: u32,
     /// The partition's earliest offset.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     earliest_offset: u64,
-    /// The high watermark: records below it can be read.
+    /// The high watermark: records below it are acknowledged.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     latest_offset: u64,
     /// The last stable offset: no transaction is open below it.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     last_stable_offset: u64,
+    /// The offset after the last record that can be read. Markers and aborted records do not count.
+    #[schema(maximum = 9_007_199_254_740_991_i64)]
+    records_end: u64,
     /// The partition's leader epoch.
     leader_epoch: i32,
     /// The offset for `at` or `timestamp`. Absent without these parameters, and if no record matches.
@@ -95,6 +99,7 @@ impl PartitionOffsets {
             earliest_offset: offsets.earliest.get(),
             latest_offset: offsets.latest.get(),
             last_stable_offset: offsets.last_stable.get(),
+            records_end: offsets.records_end.get(),
             leader_epoch: offsets.leader_epoch.get(),
             offset: offsets.answer.map(|(offset, _)| offset.get()),
             timestamp: offsets.answer.and_then(|(_, timestamp)| timestamp).map(|timestamp| timestamp.millis()),

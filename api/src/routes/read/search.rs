@@ -13,6 +13,7 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use super::fetch::query::IsolationName;
 use crate::error::ApiError;
 use crate::filter::with_filter_fields;
 use crate::records::schemas::FetchedRecord;
@@ -60,6 +61,9 @@ with_filter_fields! {
         /// The shape of the values, as in `fetchRecords`.
         #[schema(value_type = Option<String>, nullable = false, pattern = "^(auto|json|text|base64)$")]
         encoding: Option<ValueShape>,
+        /// `read_committed` (the default) or `read_uncommitted`, as in `fetchRecords`.
+        #[schema(value_type = Option<String>, nullable = false, pattern = "^(read_committed|read_uncommitted)$")]
+        isolation: Option<IsolationName>,
     }
 }
 
@@ -72,7 +76,7 @@ pub(super) struct SearchRange {
     /// The first offset. The default is the earliest.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     pub(super) from_offset: Option<u64>,
-    /// The offset after the last one. The default is the high watermark.
+    /// The offset after the last one. The default is the end of the readable records.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     pub(super) to_offset: Option<u64>,
 }
@@ -142,6 +146,7 @@ async fn search_topic(
     let key_partition = key_partition(&topic, request.key_partition_only, request.key.as_deref(), '/')?;
     let ranges = choose_ranges(&topic, request.ranges.take(), key_partition)?;
     let conditions = Conditions {
+        isolation: request.isolation.unwrap_or_default().into(),
         order: request.order.unwrap_or_default(),
         filter: request.take_filter().compile('/')?,
         from: request.from_timestamp.map(Timestamp::from_millis),

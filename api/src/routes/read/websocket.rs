@@ -37,9 +37,11 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
 
 /// Open a WebSocket
 ///
-/// One socket carries subscriptions, members of groups and produces. The subprotocol is `tidegate.v1.json` (the
-/// default; text messages) or `tidegate.v1.bin` (binary messages: the length of the frame in 4 bytes, big-endian, the
-/// frame, and record batches). The first frame is `hello`. `/asyncapi.json` describes the frames.
+/// One socket carries subscriptions, members of groups, produces and transactions.
+///
+/// The subprotocol is `tidegate.v1.json` (the default; text messages) or `tidegate.v1.bin` (binary messages: the length
+/// of the frame in 4 bytes, big-endian, the frame, and record batches). The first frame is `hello`. `/asyncapi.json`
+/// describes the frames.
 ///
 /// On a node that needs credentials, a browser offers the subprotocol `bearer.TOKEN` beside one of the two, or sends
 /// `token` in `hello`.

@@ -15,8 +15,9 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::requests::{NameOrPrefix, check_name, end_page, read_limit, read_principal, wrong_page_token};
+use super::requests::{NameOrPrefix, check_name, read_principal};
 use crate::error::ApiError;
+use crate::request::paging::{end_page, read_limit, wrong_page_token};
 use crate::request::{Json, NoParameters, Query, require_range};
 use crate::response::json::JsonBody;
 use crate::state::ApiState;
@@ -37,11 +38,11 @@ struct Acl {
     #[schema(nullable = false, value_type = Option<String>, pattern = "^(allow|deny)$")]
     permission: Option<Permission>,
     /// The operation. Allowing any also allows `describe`. Groups have `read`, `delete` and `describe`; the cluster has
-    /// `alter`, `describe` and the two for configs.
+    /// `alter`, `describe` and the two for configs; transactional ids have `write` and `describe`.
     #[schema(value_type = String, pattern = "^(all|read|write|create|delete|alter|describe|describe_configs|alter_configs)$")]
     operation: Operation,
-    /// `topic`, `group` or `cluster`.
-    #[schema(value_type = String, pattern = "^(topic|group|cluster)$")]
+    /// `topic`, `group`, `transactional_id` or `cluster`.
+    #[schema(value_type = String, pattern = "^(topic|group|transactional_id|cluster)$")]
     resource_type: ResourceType,
     /// `literal` (the default) or `prefixed`.
     #[schema(nullable = false, value_type = Option<String>, pattern = "^(literal|prefixed)$")]
@@ -77,7 +78,7 @@ fn read_name(
         (_, Some(name)) if name == ANY_NAME => Ok(name),
         (ResourceType::Cluster, None) => Ok(ANY_NAME.to_owned()),
         (ResourceType::Cluster, Some(_)) => Err(ApiError::invalid(pointer, "name", "the cluster has no name")),
-        (_, None) => Err(ApiError::invalid(pointer, "required", "topics and groups need a name, or '*' for all")),
+        (_, None) => Err(ApiError::invalid(pointer, "required", "this resource needs a name, or '*' for all")),
         (_, Some(name)) => check_name(&name, &pointer, resource_type == ResourceType::Topic).map(|()| name),
     }
 }
@@ -111,7 +112,7 @@ struct AclDetail {
     permission: Permission,
     /// The operation.
     operation: &'static str,
-    /// `topic`, `group` or `cluster`.
+    /// `topic`, `group`, `transactional_id` or `cluster`.
     resource_type: &'static str,
     /// `literal` or `prefixed`.
     #[schema(value_type = String)]
@@ -184,7 +185,7 @@ impl Grant {
             let (pattern_type, name) = match resource_type {
                 ResourceType::Topic => topic.clone(),
                 ResourceType::Group => group.clone(),
-                ResourceType::Cluster => all.clone(),
+                ResourceType::Cluster | ResourceType::TransactionalId => all.clone(),
             };
             security::Acl {
                 principal: principal.clone(),
@@ -207,7 +208,7 @@ struct ListAclsQuery {
     #[param(nullable = false)]
     principal: Option<String>,
     /// List only the ACLs with this resource type.
-    #[param(nullable = false, value_type = Option<String>, pattern = "^(topic|group|cluster)$")]
+    #[param(nullable = false, value_type = Option<String>, pattern = "^(topic|group|transactional_id|cluster)$")]
     resource_type: Option<ResourceType>,
     /// List only the ACLs that match this name: literally, by a prefix, or by `*`.
     #[param(nullable = false)]
@@ -342,9 +343,9 @@ struct AclQuestion {
     #[schema(value_type = String, pattern = "^(read|write|create|delete|alter|describe|describe_configs|alter_configs)$")]
     operation: Operation,
     /// As in an ACL.
-    #[schema(value_type = String, pattern = "^(topic|group|cluster)$")]
+    #[schema(value_type = String, pattern = "^(topic|group|transactional_id|cluster)$")]
     resource_type: ResourceType,
-    /// The name of the topic or the group.
+    /// The name of the topic, the group or the transactional id.
     #[schema(nullable = false, max_length = 255)]
     name: Option<String>,
 }

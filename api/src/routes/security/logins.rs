@@ -6,9 +6,9 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::requests::read_limit;
 use crate::error::ApiError;
 use crate::request::Query;
+use crate::request::paging::read_limit;
 use crate::response::json::JsonBody;
 use crate::state::ApiState;
 

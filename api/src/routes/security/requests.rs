@@ -55,24 +55,6 @@ pub(super) fn read_principal(text: &str, pointer: &str) -> Result<Principal, Api
         .ok_or_else(|| ApiError::invalid(pointer, "principal", "a principal is User:NAME, Group:NAME or User:*"))
 }
 
-/// The size of a page.
-pub(super) fn read_limit(limit: Option<u32>) -> Result<usize, ApiError> {
-    let limit = limit.unwrap_or(100);
-    require_range("?limit", limit, 1, 1_000).map(|()| limit as usize)
-}
-
-/// The problem for a `page_token` that no page has returned.
-pub(super) fn wrong_page_token() -> ApiError {
-    ApiError::malformed_parameter("page_token", "it is not a token of an earlier page")
-}
-
-/// Cuts off the items after `limit`. If there were any, returns the token of the last item that is left.
-pub(super) fn end_page<T>(items: &mut Vec<T>, limit: usize, token: impl FnOnce(&T) -> String) -> Option<String> {
-    let has_more = items.len() > limit;
-    items.truncate(limit);
-    items.last().filter(|_| has_more).map(token)
-}
-
 /// What a token is limited to. It may do only what the ACLs of its principal allow as well.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"actions": ["read"], "topics": [{"name": "flights"}]}))]
@@ -88,6 +70,10 @@ pub(super) struct TokenScope {
     #[schema(required = false, max_items = 32)]
     #[serde(default)]
     groups: Vec<NameOrPrefix>,
+    /// The transactional ids; by default none.
+    #[schema(required = false, max_items = 32)]
+    #[serde(default)]
+    transactional_ids: Vec<NameOrPrefix>,
     /// Whether the actions apply to the cluster.
     #[schema(required = false)]
     #[serde(default)]
@@ -106,7 +92,8 @@ impl TokenScope {
         };
         let topics = read("/scope/topics", self.topics, true)?;
         let groups = read("/scope/groups", self.groups, false)?;
-        Ok(security::Scope { actions: self.actions, topics, groups, cluster: self.cluster })
+        let transactional_ids = read("/scope/transactional_ids", self.transactional_ids, false)?;
+        Ok(security::Scope { actions: self.actions, topics, groups, transactional_ids, cluster: self.cluster })
     }
 }
 
@@ -114,7 +101,7 @@ impl TokenScope {
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[schema(example = json!({"requests_per_second": 100, "in_flight": 10}))]
 pub(crate) struct Rate {
-    /// Requests in a second. A frame that produces, subscribes, joins or seeks is a request.
+    /// Requests in a second. A frame that produces, subscribes, joins, seeks or is part of a transaction counts.
     #[schema(nullable = false, minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     requests_per_second: Option<u64>,
     /// Bytes of request bodies in a second.

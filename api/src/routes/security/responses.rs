@@ -44,6 +44,10 @@ pub(super) struct ScopeDetail {
     #[schema(required = false)]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     groups: Vec<PatternDetail>,
+    /// The transactional ids; by default none.
+    #[schema(required = false)]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    transactional_ids: Vec<PatternDetail>,
     /// Whether the actions apply to the cluster.
     #[schema(required = false)]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -54,7 +58,8 @@ impl From<&security::Scope> for ScopeDetail {
     fn from(scope: &security::Scope) -> Self {
         let topics = scope.topics.iter().map(Into::into).collect();
         let groups = scope.groups.iter().map(Into::into).collect();
-        Self { actions: scope.actions.clone(), topics, groups, cluster: scope.cluster }
+        let transactional_ids = scope.transactional_ids.iter().map(Into::into).collect();
+        Self { actions: scope.actions.clone(), topics, groups, transactional_ids, cluster: scope.cluster }
     }
 }
 
@@ -62,7 +67,7 @@ impl From<&security::Scope> for ScopeDetail {
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"requests_per_second": 100, "in_flight": 10}))]
 pub(super) struct RateDetail {
-    /// Requests in a second. A frame that produces, subscribes, joins or seeks is a request.
+    /// Requests in a second. A frame that produces, subscribes, joins, seeks or is part of a transaction counts.
     #[schema(nullable = false, minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     requests_per_second: Option<u64>,

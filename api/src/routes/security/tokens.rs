@@ -15,11 +15,12 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::requests::{CreateToken, end_page, read_limit, read_principal, wrong_page_token};
+use super::requests::{CreateToken, read_principal};
 use super::responses::{ScopeDetail, TokenDetail};
 use crate::auth::audit::{CreatedToken, NothingChanged};
 use crate::auth::credential::{HttpCredential, cookie};
 use crate::error::ApiError;
+use crate::request::paging::{end_page, read_limit, wrong_page_token};
 use crate::request::{Json, NoParameters, Query, TokenPath};
 use crate::response::json::JsonBody;
 use crate::state::ApiState;

@@ -8,8 +8,9 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::requests::{end_page, read_limit, read_principal, wrong_page_token};
+use super::requests::read_principal;
 use crate::error::ApiError;
+use crate::request::paging::{end_page, read_limit, wrong_page_token};
 use crate::request::{Query, is_producer_name};
 use crate::response::json::JsonBody;
 use crate::state::ApiState;

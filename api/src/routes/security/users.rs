@@ -9,10 +9,11 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::requests::{CreateToken, Rate, end_page, read_limit, read_principal, wrong_page_token};
+use super::requests::{CreateToken, Rate, read_principal};
 use super::responses::{RateDetail, TokenDetail};
 use super::tokens::created;
 use crate::error::ApiError;
+use crate::request::paging::{end_page, read_limit, wrong_page_token};
 use crate::request::{Json, NoParameters, Query, UserPath, require_range};
 use crate::response::json::JsonBody;
 use crate::state::ApiState;

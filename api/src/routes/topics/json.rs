@@ -195,6 +195,16 @@ pub(crate) struct PartitionDetail {
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     latest_offset: Option<u64>,
+    /// Committed records can be read below this offset. If it is below `latest_offset`, an open transaction begins
+    /// there. Absent if `latest_offset` is absent.
+    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_stable_offset: Option<u64>,
+    /// The offset after the last record that can be read. Markers and aborted records do not count. Absent if
+    /// `latest_offset` is absent.
+    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    records_end: Option<u64>,
     /// The size of the partition's segments in bytes. Absent until the leader has opened the partition.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -228,6 +238,8 @@ impl From<&TopicDescription> for TopicDetail {
             in_sync_replicas: state.in_sync.iter().map(|node| node.get()).collect(),
             earliest_offset: numbers(place).and_then(|numbers| numbers.earliest).map(|offset| offset.get()),
             latest_offset: numbers(place).and_then(|numbers| numbers.latest).map(|offset| offset.get()),
+            last_stable_offset: numbers(place).and_then(|numbers| numbers.last_stable).map(|offset| offset.get()),
+            records_end: numbers(place).and_then(|numbers| numbers.records_end).map(|offset| offset.get()),
             size_bytes: numbers(place).and_then(|numbers| numbers.size_bytes),
             state: numbers(place).map_or(PartitionAvailability::Offline, |numbers| numbers.availability).as_str(),
         });

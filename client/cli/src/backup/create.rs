@@ -2,15 +2,21 @@
 //!
 //! In this order, no group is ahead of the backup. A group has also not passed a record whose results in another topic
 //! are missing.
+//!
+//! A copy ends at the last stable offset. The offsets of a transaction can be visible before its records, if a marker
+//! is still on its way or an older transaction is open. But the records are acknowledged before the commit. So the run
+//! waits until each last stable offset has reached the high watermark that the partition had after the groups.
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::time::Duration;
 
 use serde::Serialize;
 use tidegate_client::backup::{HistoryPartition, TopicHistory};
 use tidegate_client::{Client, PartitionDescription, TopicDescription};
 use tidegate_types::time::SystemClock;
 use tidegate_types::{Clock, ErrorCode};
+use tokio::time::{Instant, sleep};
 
 use super::accounts::{self, AccountOptions};
 use super::download::{Download, offsets};
@@ -24,6 +30,9 @@ use crate::failure::Failure;
 use crate::invocation::Invocation;
 use crate::record::progress::Progress;
 use crate::terminal::output::{Field, Output, styled_table};
+
+/// The pause between two looks at a topic with an open transaction.
+const OPEN_PAUSE: Duration = Duration::from_millis(100);
 
 /// The result for one topic.
 #[derive(Debug, Serialize)]
@@ -189,6 +198,14 @@ impl Run<'_> {
             descriptions.push(self.retry.call(async || self.client.describe_topic(name).await).await?);
         }
 
+        if self.groups.as_ref().is_some_and(|groups| !groups.is_empty())
+            && let Err(failure) = self.await_transactions(&mut descriptions).await
+        {
+            // The offsets of the last run stay.
+            self.groups = None;
+            self.fail("the latest offsets of groups", failure);
+        }
+
         let mut sources = Vec::with_capacity(names.len());
         for description in descriptions {
             // This is no failure, because any user that may create a topic can leave its restore unfinished.
@@ -205,6 +222,30 @@ impl Run<'_> {
             }
         }
         Ok(sources)
+    }
+
+    /// Describes topics again until the transactions that are open in them have ended.
+    async fn await_transactions(&self, topics: &mut [TopicDescription]) -> Result<(), Failure> {
+        let begun = Instant::now();
+        // A topic with an unknown end is not copied.
+        for topic in topics.iter_mut().filter(|topic| topic.partitions.iter().all(|it| it.latest_offset.is_some())) {
+            let first = topic.clone();
+            let Some(held) = held_partition(&first, topic) else { continue };
+            self.output.note(&format!("waiting for an open transaction in {held}"));
+
+            loop {
+                *topic = self.retry.call(async || self.client.describe_topic(&first.name).await).await?;
+                let Some(held) = held_partition(&first, topic) else { break };
+                if begun.elapsed() >= self.retry.timeout {
+                    return Err(Failure::TooLate(format!(
+                        "a transaction is still open in {held}, so the offsets of groups could be ahead of their \
+                         results: give a longer --timeout, or find it with `tidegate transaction list`"
+                    )));
+                }
+                sleep(OPEN_PAUSE).await;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the id of the topic's log.
@@ -319,12 +360,19 @@ impl Source {
         let is_kept = |(then, now): (&PartitionDescription, &HistoryPartition)| {
             now.epochs
                 .iter()
-                .all(|ended| ended.leader_epoch < then.leader_epoch || Some(ended.end_offset) >= then.latest_offset)
+                .all(|ended| ended.leader_epoch < then.leader_epoch || Some(ended.end_offset) >= then.readable_end())
         };
         history.logs.first().is_none_or(|log| {
             log.log_id == self.log_id && self.description.partitions.iter().zip(&log.partitions).all(is_kept)
         })
     }
+}
+
+/// Names a partition in which records that were acknowledged `then` cannot be read `now`.
+fn held_partition(then: &TopicDescription, now: &TopicDescription) -> Option<String> {
+    let mut partitions = then.partitions.iter().zip(&now.partitions);
+    let held = partitions.position(|(then, now)| now.readable_end() < then.latest_offset)?;
+    Some(format!("partition {held} of topic {}", then.name))
 }
 
 /// Names the records that were deleted since the last run without being copied.

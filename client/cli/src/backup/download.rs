@@ -4,11 +4,16 @@
 //! A run continues where the last one ended, finished or not. A compacted topic is read completely each time: a
 //! tombstone may have replaced older records and be deleted by now, and without it a restore would bring deleted keys
 //! back.
+//!
+//! A backup has no transactions: committed batches become plain ones, and markers are left out. Offsets between two
+//! files count as missed, so empty batches cover markers and aborted records at both ends of a file.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use tidegate_client::{Client, Error, Fetch, OffsetQuery, PartitionDescription, TopicDescription};
-use tidegate_types::{ErrorCode, StoredBatch};
+use tidegate_types::batch::COPIED_OFFSETS_MAX;
+use tidegate_types::{ErrorCode, Offset, StoredBatch};
 
 use super::folder::{Folder, Writer};
 use super::history;
@@ -61,7 +66,7 @@ fn is_full_copy(topic: &TopicDescription, before: Option<&TopicBackup>) -> bool 
         || before.is_some_and(TopicBackup::is_compacted)
 }
 
-/// The earliest and latest offset of a partition.
+/// The earliest and the last stable offset of a partition.
 pub(super) fn offsets(topic: &TopicDescription, partition: &PartitionDescription) -> Result<(u64, u64), Failure> {
     let reason = if partition.earliest_offset.is_some() {
         "too few replicas to know its end"
@@ -74,7 +79,7 @@ pub(super) fn offsets(topic: &TopicDescription, partition: &PartitionDescription
             partition.partition, topic.name
         ))
     };
-    partition.earliest_offset.zip(partition.latest_offset).ok_or_else(unknown)
+    partition.earliest_offset.zip(partition.readable_end()).ok_or_else(unknown)
 }
 
 impl<'r> Download<'r> {
@@ -130,20 +135,46 @@ impl<'r> Download<'r> {
         before: &PartitionBackup,
     ) -> Result<Option<bool>, Failure> {
         let Some(file) = before.files.last() else { return Ok(Some(true)) };
-        let reader = self.folder.open(&partition_name(topic, partition as usize), &file.name);
-        let last = reader.ok().and_then(|reader| reader.flatten().last());
-        let Some(last) = last else {
-            return Err(Failure::Local(format!(
-                "the file {} of the backup of topic {topic} is lost or damaged: back up to another directory (`tidegate backup verify` names all such files)",
-                file.name
-            )));
+        let last = self.last_records(topic, partition, before)?;
+        let records_end = last.as_ref().map_or(file.base_offset, |last| last.header.last_offset().next().get());
+
+        let compared = async {
+            if records_end < file.end_offset {
+                let fetch = Fetch { max_records: Some(1), ..Fetch::from_offset(records_end) };
+                let later = self.client.fetch(topic, partition, &fetch).await?;
+                if later.records.iter().any(|record| record.offset < file.end_offset) {
+                    return Ok(false);
+                }
+            }
+
+            let Some(last) = last else { return Ok(true) };
+            let fetch = Fetch { max_bytes: Some(1), ..Fetch::from_offset(records_end - 1) };
+            let found = self.client.fetch_batches(topic, partition, &fetch).await?.batches().flatten().next();
+            Ok::<_, Error>(found.is_some_and(|found| found.without_transaction().is_copy_of(&last)))
         };
-        let fetch = Fetch { max_bytes: Some(1), ..Fetch::from_offset(last.header.last_offset().get()) };
-        match self.client.fetch_batches(topic, partition, &fetch).await {
-            Ok(found) => Ok(Some(found.batches().flatten().next().is_some_and(|found| found.is_copy_of(&last)))),
+        match compared.await {
             Err(error) if trimmed_to(&error).is_some() => Ok(None),
-            Err(error) => Err(error.into()),
+            compared => Ok(Some(compared?)),
         }
+    }
+
+    /// The last batch with records in the copy of a partition.
+    fn last_records(
+        &self,
+        topic: &str,
+        partition: u32,
+        copy: &PartitionBackup,
+    ) -> Result<Option<StoredBatch>, Failure> {
+        let Some(file) = copy.files.iter().rfind(|file| file.records > 0) else { return Ok(None) };
+        let reader = self.folder.open(&partition_name(topic, partition as usize), &file.name);
+        let last = reader.ok().and_then(|reader| reader.flatten().filter(|batch| batch.header.record_count > 0).last());
+        last.map(Some).ok_or_else(|| {
+            Failure::Local(format!(
+                "the file {} of the backup of topic {topic} is lost or damaged: back up to another directory \
+                 (`tidegate backup verify` names all such files)",
+                file.name
+            ))
+        })
     }
 
     /// Copies the new records of a topic.
@@ -244,7 +275,7 @@ impl<'r> Download<'r> {
                 .retry
                 .call(async || client.offsets(target.topic, partition, Some(OffsetQuery::Latest)).await)
                 .await?
-                .latest_offset;
+                .last_stable_offset;
             if latest > end {
                 let found = self.known(target);
                 self.partition(target, found, earliest, latest).await?;
@@ -319,13 +350,21 @@ impl<'r> Download<'r> {
             };
             let batch = batch.map_err(wrong)?;
             batch.verify().map_err(wrong)?;
-            if batch.header.first_offset().get() >= latest {
-                *next = latest;
-                break;
+            let first = batch.header.first_offset().get();
+            if first >= latest || batch.header.is_control() {
+                continue;
             }
-            self.write(target, found, writer, &batch)?;
+
+            if writer.is_none() {
+                empty_batches(*next..first).try_for_each(|empty| self.write(target, found, writer, &empty))?;
+            }
+            self.write(target, found, writer, &batch.without_transaction())?;
             *next = batch.header.last_offset().get() + 1;
         }
+
+        let end = fetched.next_offset.min(latest).max(*next);
+        empty_batches(*next..end).try_for_each(|empty| self.write(target, found, writer, &empty))?;
+        *next = end;
         if *next == before {
             // These records were readable when the run began.
             return Err(Failure::Local(format!(
@@ -360,6 +399,15 @@ impl<'r> Download<'r> {
         self.progress.read(batch.bytes().len() as u64, self.records);
         Ok(())
     }
+}
+
+/// Batches without records that cover `offsets`.
+fn empty_batches(mut offsets: Range<u64>) -> impl Iterator<Item = StoredBatch> {
+    std::iter::from_fn(move || {
+        let first = Offset::new(offsets.next()?)?;
+        offsets.start = offsets.end.min(first.get() + COPIED_OFFSETS_MAX);
+        StoredBatch::without_records(first, Offset::new(offsets.start - 1)?)
+    })
 }
 
 /// The earliest offset, if `error` says that the requested one was trimmed.

@@ -89,7 +89,7 @@ impl OffsetRestore<'_> {
             }
         }
 
-        // A client can commit an offset above the high watermark.
+        // A client can commit an offset above the last stable offset.
         let within = |saved: &OffsetBackup| {
             let next_offset = saved.next_offset.min(self.backup.partitions.get(saved.partition as usize)?.end_offset);
             Some(SavedOffset {

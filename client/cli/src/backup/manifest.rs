@@ -125,7 +125,7 @@ impl TopicBackup {
 pub(super) struct PartitionBackup {
     /// The earliest offset at the first copy. The first batch may begin before it.
     pub(super) start_offset: u64,
-    /// The high watermark when the last run began.
+    /// The last stable offset when the last run began.
     pub(super) end_offset: u64,
     /// The files by offset.
     pub(super) files: Vec<BatchFile>,

@@ -20,7 +20,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RetryLimit<'s> {
     output: &'s Output,
-    timeout: Duration,
+    pub(super) timeout: Duration,
 }
 
 /// Failed attempts in a row.

@@ -2,7 +2,7 @@
 //! interrupted restore continues there.
 
 use bytes::{Bytes, BytesMut};
-use tidegate_client::{Client, Error, Fetch, TopicDescription};
+use tidegate_client::{Client, Error, Fetch, StartPosition, TopicDescription};
 use tidegate_types::batch::COPIED_OFFSETS_MAX;
 use tidegate_types::{ErrorCode, Offset, StoredBatch};
 
@@ -144,7 +144,7 @@ impl<'r> Upload<'r> {
                 format!("topic {topic} exists, and its partition {partition} holds records that are not in the backup");
             Failure::Local(format!("{what}{}", advice(topic)))
         };
-        if latest > backup.end_offset {
+        if latest > backup.end_offset || offsets.last_stable_offset < latest {
             return Err(foreign());
         }
         let wanted = batch_at(place, latest - 1)?;
@@ -155,12 +155,32 @@ impl<'r> Upload<'r> {
         }
         let fetch = Fetch { max_bytes: Some(1), ..Fetch::from_offset(latest - 1) };
         let found = self.retry.call(async || client.fetch_batches(topic, partition, &fetch).await).await?;
-        let Some(last) = found.batches().flatten().next() else { return Err(foreign()) };
-        let is_ours = match &wanted {
-            Some(wanted) => ends_there && last.is_copy_of(wanted),
-            None => last.header.record_count == 0,
+        // The topic may be the original, with its transactions.
+        let last = found.batches().flatten().find(|batch| !batch.header.is_control());
+        let is_ours = match (&wanted, last) {
+            (Some(wanted), Some(last)) => ends_there && last.is_copy_of(wanted),
+            (Some(_), None) => false,
+            (None, Some(last)) => last.header.record_count == 0,
+            (None, None) => found.next_offset == latest && self.has_records_before(place, latest).await?,
         };
         if is_ours { Ok(latest) } else { Err(foreign()) }
+    }
+
+    /// Whether the last record of a partition that ends with a marker is the backup's last record before `end`.
+    async fn has_records_before(&self, place: Place<'_>, end: u64) -> Result<bool, Failure> {
+        let fetch = Fetch { from: StartPosition::Tail(1), max_bytes: Some(1), ..Fetch::default() };
+        let found = self.retry.call(async || self.client.fetch_batches(place.topic, place.partition, &fetch).await);
+        let found = found.await?.batches().flatten().find(|batch| !batch.header.is_control());
+
+        let mut wanted = None;
+        if let Some(file) = place.backup.files.iter().rfind(|file| file.records > 0 && file.base_offset < end) {
+            let has_records = |it: &StoredBatch| it.header.record_count > 0 && it.header.first_offset().get() < end;
+            wanted = batches(place, &file.name)?.flatten().filter(has_records).last();
+        }
+        Ok(match (found, wanted) {
+            (Some(found), Some(wanted)) => found.without_transaction().is_copy_of(&wanted),
+            (found, wanted) => found.is_none() && wanted.is_none(),
+        })
     }
 
     async fn partition(&mut self, place: Place<'_>) -> Result<(), Failure> {
@@ -197,7 +217,7 @@ impl<'r> Upload<'r> {
         for file in place.backup.files.iter().filter(|file| file.end_offset > begun_at) {
             for batch in batches(place, &file.name)? {
                 let batch = batch?;
-                if batch.header.last_offset().get() < begun_at {
+                if batch.header.first_offset().get() < begun_at {
                     continue;
                 }
                 let is_full = request.bytes.len() + batch.bytes().len() > REQUEST_BYTES

@@ -139,7 +139,7 @@ impl Consuming {
                     if page.records() > 0 {
                         self.state.lock().tally.answer(due, Instant::now(), page.records(), page.body.len() as u64);
                     }
-                    if matches!(self.way, ConsumeMode::Around) && offset >= page.high_watermark {
+                    if matches!(self.way, ConsumeMode::Around) && offset >= page.end {
                         if page.records() == 0 && offset == start {
                             self.give_up(Error::Input(format!("partition {partition} has no records to read")));
                             return;

@@ -28,7 +28,8 @@ pub(crate) struct Page {
     form: ValueShape,
     start: u64,
     pub(crate) next_offset: u64,
-    pub(crate) high_watermark: u64,
+    /// The last stable offset.
+    pub(crate) end: u64,
     pub(crate) body: Bytes,
 }
 
@@ -59,11 +60,11 @@ impl Pages {
             format!("/v1/topics/{topic}/partitions/{partition}/{what}?offset={offset}&max_bytes={bytes}{most}{wait}");
         let answer: Answer = connection.exchange(&self.node.call(Method::GET, &target, None)?, Bytes::new()).await?;
         let next_offset = answer.number("next-offset")?;
-        let high_watermark = answer.number("high-watermark")?;
+        let end = answer.number("last-stable-offset").or_else(|_| answer.number("high-watermark"))?;
         if next_offset < offset {
             return Err(unexpected("it leads backwards"));
         }
-        Ok(Page { form: self.form, start: offset, next_offset, high_watermark, body: answer.body })
+        Ok(Page { form: self.form, start: offset, next_offset, end, body: answer.body })
     }
 }
 
@@ -118,7 +119,7 @@ mod tests {
     use super::*;
 
     fn page(form: ValueShape, body: impl Into<Bytes>) -> Page {
-        Page { form, start: 5, next_offset: 9, high_watermark: 9, body: body.into() }
+        Page { form, start: 5, next_offset: 9, end: 9, body: body.into() }
     }
 
     /// Values have their exact bytes in every form. Invalid pages are errors.

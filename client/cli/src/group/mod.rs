@@ -238,7 +238,7 @@ async fn plan_file(client: &Client, group: &str, path: &Path) -> Result<Vec<Grou
     let mut plan = Vec::new();
     for offsets_file::FileOffset { topic, partition, offset } in offsets_file::read(path)? {
         let ends = client.offsets(&topic, partition, Some(OffsetQuery::Latest)).await?;
-        let next_offset = offset.min(ends.latest_offset).max(ends.earliest_offset);
+        let next_offset = offset.min(ends.last_stable_offset).max(ends.earliest_offset);
         let expected_next_offset =
             known.iter().find(|at| at.topic == topic && at.partition == partition).and_then(|at| at.next_offset);
         plan.push(GroupOffset { topic, partition, next_offset, expected_next_offset });

@@ -12,6 +12,7 @@ use tidegate_client::{
     Client, ConsumedBatch, Consumer, Error, OffsetQuery, Record, StartPosition, TopicDescription, Until,
 };
 
+use super::position::PositionArgument;
 use super::span::{Known, Range, Span};
 use crate::failure::Failure;
 use crate::terminal::output::Output;
@@ -183,20 +184,20 @@ pub(crate) async fn known(
         let offline =
             || Failure::TooLate(format!("partition {partition} has no leader now, so its offsets are not known"));
         let earliest = described.earliest_offset.ok_or_else(offline)?;
-        let latest = if let Some(latest) = described.latest_offset {
+        let latest = if let Some(latest) = described.readable_end() {
             latest
         } else {
             output.note(&format!(
                 "partition {partition} has too few replicas: its last records may be missing until they return"
             ));
-            client.offsets(&topic.name, partition, None).await?.latest_offset
+            client.offsets(&topic.name, partition, None).await?.last_stable_offset
         };
         known.push(Known { partition, earliest, latest });
     }
     Ok(known)
 }
 
-/// Returns the range of each partition. Looks up the offsets of times.
+/// Returns the range of each partition. Looks up the offsets of times, and of records before the end.
 ///
 /// # Errors
 /// [`Failure::Usage`] if the range ends before it begins, [`Failure::Local`] if no partition has records in it; errors
@@ -209,17 +210,29 @@ pub(crate) async fn spans(
     now: i64,
 ) -> Result<Vec<Span>, Failure> {
     range.check(now).map_err(Failure::Usage)?;
-    let one = |known: Known| async move {
+    let one = |mut known: Known| async move {
         let mut found = HashMap::new();
         for time in range.times(now) {
             let offsets = client.offsets(topic, known.partition, Some(OffsetQuery::Timestamp(time))).await?;
             // Without a matching record, the response has the end offset and no timestamp.
             found.insert(time, offsets.offset.filter(|_| offsets.timestamp.is_some()));
         }
-        range.span(known, now, |time| found.get(&time).copied().flatten()).map_err(Failure::Local)
+
+        let mut tails = HashMap::new();
+        for point in [Some(range.from), range.until] {
+            let Some(PositionArgument::BeforeEnd(records)) = point else { continue };
+            let tail = client.tail_offsets(topic, known.partition, records).await?;
+            // The records are counted from this end, which may be later than the described one.
+            known.latest = tail.end;
+            tails.insert(records, tail.start);
+        }
+        range
+            .span(known, now, |time| found.get(&time).copied().flatten(), |records| tails[&records])
+            .map_err(Failure::Local)
     };
     let spans: Vec<Span> = iter(known.iter().copied()).map(one).buffered(CONCURRENT_REQUESTS).try_collect().await?;
-    if !range.follow && !spans.is_empty() && spans.iter().zip(known).all(|(span, known)| span.next > known.latest) {
+    let may_be_beyond = !range.follow && matches!(range.from, PositionArgument::Offset(_));
+    if may_be_beyond && !spans.is_empty() && spans.iter().zip(known).all(|(span, known)| span.next > known.latest) {
         let ends: Vec<_> =
             known.iter().take(8).map(|k| format!("partition {} ends at {}", k.partition, k.latest)).collect();
         return Err(Failure::Local(format!("--from {} is beyond the end: {}", range.from, ends.join(", "))));

@@ -9,7 +9,7 @@ pub(crate) struct Known {
     pub(crate) partition: u32,
     /// The first stored offset.
     pub(crate) earliest: u64,
-    /// The high watermark.
+    /// The last stable offset.
     pub(crate) latest: u64,
 }
 
@@ -45,16 +45,23 @@ pub(crate) struct Range {
 
 impl Range {
     /// Returns the range of a partition. `offset_at` returns the first offset with a timestamp or a later one.
+    /// `tail_start` returns the offset that is a number of records before the end.
     ///
     /// # Errors
     /// A message if the range begins before the first stored record.
-    pub(crate) fn span(&self, known: Known, now: i64, offset_at: impl Fn(i64) -> Option<u64>) -> Result<Span, String> {
+    pub(crate) fn span(
+        &self,
+        known: Known,
+        now: i64,
+        offset_at: impl Fn(i64) -> Option<u64>,
+        tail_start: impl Fn(u64) -> u64,
+    ) -> Result<Span, String> {
         let Known { partition, earliest, latest } = known;
         let place = |point: PositionArgument| match point {
             PositionArgument::Start => earliest,
             PositionArgument::End => latest,
             PositionArgument::Offset(offset) => offset,
-            PositionArgument::BeforeEnd(records) => latest.saturating_sub(records).max(earliest),
+            PositionArgument::BeforeEnd(records) => tail_start(records).max(earliest),
             PositionArgument::Time(_) | PositionArgument::Ago(_) => {
                 point.time(now).and_then(&offset_at).unwrap_or(latest)
             }
@@ -114,10 +121,15 @@ mod tests {
 
     const KNOWN: Known = Known { partition: 3, earliest: 10, latest: 100 };
 
+    fn tail_start(records: u64) -> u64 {
+        KNOWN.latest.saturating_sub(records)
+    }
+
     fn span(from: &str, until: Option<&str>, follow: bool) -> Result<(u64, Option<u64>, Option<i64>), String> {
         let range = Range { from: from.parse().unwrap(), until: until.map(|u| u.parse().unwrap()), follow };
         // The record at time t has offset t. There are no records from time 100 on.
-        let span = range.span(KNOWN, 90, |time| u64::try_from(time).ok().filter(|t| *t < 100).map(|t| t.max(10)))?;
+        let offset_at = |time| u64::try_from(time).ok().filter(|t| *t < 100).map(|t| t.max(10));
+        let span = range.span(KNOWN, 90, offset_at, tail_start)?;
         assert_eq!(span.partition, 3);
         Ok((span.next, span.end, span.end_time))
     }
@@ -160,7 +172,7 @@ mod tests {
         let of = |from: &str, until: &str| {
             let range = range(from, until);
             range.check(90).unwrap();
-            range.is_backwards(&[range.span(KNOWN, 90, |time| u64::try_from(time).ok()).unwrap()])
+            range.is_backwards(&[range.span(KNOWN, 90, |time| u64::try_from(time).ok(), tail_start).unwrap()])
         };
         assert!(of("end", "start") && of("90", "-50") && of("50", "@20"));
         assert!(!of("start", "end") && !of("-10", "100") && !of("start", "start"));

@@ -45,7 +45,7 @@ pub(crate) struct ListArguments {
     /// Only ACLs that name this principal
     #[arg(long, value_parser = principal)]
     principal: Option<String>,
-    /// Only ACLs that name this resource: topic:NAME, group:NAME or cluster
+    /// Only ACLs that name this resource: topic:NAME, group:NAME, transactional_id:NAME or cluster
     #[arg(long, value_parser = Resource::parse)]
     resource: Option<Resource>,
 }
@@ -58,7 +58,7 @@ pub(crate) struct RuleArguments {
     /// With commas: read, write, create, delete, alter, describe, describe_configs, alter_configs or all
     #[arg(value_parser = operations)]
     operations: Operations,
-    /// topic:NAME, group:NAME or cluster. A * at the end of the name stands for any rest
+    /// topic:NAME, group:NAME, transactional_id:NAME or cluster. A * at the end of the name stands for any rest
     #[arg(value_parser = Resource::parse)]
     resource: Resource,
     /// The ACL denies the operations
@@ -113,7 +113,7 @@ pub(crate) struct CheckArguments {
     /// read, write, create, delete, alter, describe, describe_configs or alter_configs
     #[arg(value_parser = operation)]
     operation: Operation,
-    /// topic:NAME, group:NAME or cluster
+    /// topic:NAME, group:NAME, transactional_id:NAME or cluster
     #[arg(value_parser = Resource::parse)]
     resource: Resource,
     /// A group of users that the principal belongs to, as an identity provider says; can be repeated

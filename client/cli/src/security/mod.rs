@@ -14,4 +14,4 @@ mod prompt;
 pub(crate) mod quota;
 pub(crate) mod token;
 pub(crate) mod user;
-mod words;
+pub(crate) mod words;

@@ -62,6 +62,9 @@ pub(crate) struct TokenArguments {
     /// All consumer groups whose names begin with this text; can be repeated
     #[arg(long = "group-prefix", value_name = "PREFIX")]
     group_prefixes: Vec<String>,
+    /// A transactional id for --action; can be repeated. A * at its end stands for any rest
+    #[arg(long = "transactional-id", value_name = "NAME")]
+    transactional_ids: Vec<String>,
     /// Allow --action on the cluster
     #[arg(long)]
     cluster: bool,
@@ -84,12 +87,21 @@ impl TokenArguments {
         };
         let topics = patterns(&self.topics, &self.topic_prefixes);
         let groups = patterns(&self.groups, &self.group_prefixes);
-        let scope = match (self.actions.is_empty(), topics.is_empty() && groups.is_empty() && !self.cluster) {
+        let transactional_ids =
+            Vec::from_iter(self.transactional_ids.iter().map(|name| match name.strip_suffix('*') {
+                Some(prefix) => NamePattern::Prefix(prefix.to_owned()),
+                None => NamePattern::Name(name.clone()),
+            }));
+
+        let names_nothing = topics.is_empty() && groups.is_empty() && transactional_ids.is_empty() && !self.cluster;
+        let scope = match (self.actions.is_empty(), names_nothing) {
             (true, true) => None,
-            (false, false) => Some(Scope { actions: self.actions.clone(), topics, groups, cluster: self.cluster }),
+            (false, false) => {
+                Some(Scope { actions: self.actions.clone(), topics, groups, transactional_ids, cluster: self.cluster })
+            }
             (true, false) => {
                 return Err(Failure::Usage(
-                    "topics, groups and --cluster need --action, such as --action read".to_owned(),
+                    "topics, groups, transactional ids and --cluster need --action, such as --action read".to_owned(),
                 ));
             }
             (false, true) => {

@@ -39,13 +39,16 @@ pub(super) struct Resource {
 }
 
 impl Resource {
-    /// Parses `cluster`, `topic:NAME` or `group:NAME`. A `*` at the end of the name stands for any rest.
+    /// Parses `cluster`, or a kind and a name, such as `topic:NAME`. A `*` at the end of the name stands for any rest.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let (kind, name) = match text.split_once(':') {
             None if text == "cluster" => (ResourceType::Cluster, ""),
             Some(("topic", name)) if !name.is_empty() => (ResourceType::Topic, name),
             Some(("group", name)) if !name.is_empty() => (ResourceType::Group, name),
-            _ => return Err("a resource is topic:NAME, group:NAME or cluster".to_owned()),
+            Some(("transactional_id" | "transactional-id", name)) if !name.is_empty() => {
+                (ResourceType::TransactionalId, name)
+            }
+            _ => return Err("a resource is topic:NAME, group:NAME, transactional_id:NAME or cluster".to_owned()),
         };
         let prefix = name.strip_suffix('*').filter(|prefix| !prefix.is_empty());
         let pattern = if prefix.is_some() { PatternType::Prefixed } else { PatternType::Literal };
@@ -77,19 +80,20 @@ pub(super) fn scope_text(scope: &Scope) -> String {
         .topics
         .iter()
         .map(|topic| text("topic", topic))
-        .chain(scope.groups.iter().map(|group| text("group", group)));
+        .chain(scope.groups.iter().map(|group| text("group", group)))
+        .chain(scope.transactional_ids.iter().map(|name| text("transactional_id", name)));
     let resources = named.chain(scope.cluster.then(|| "cluster".to_owned()));
     format!("{} on {}", listed(scope.actions.iter().map(Operation::to_string)), listed(resources))
 }
 
 /// The texts with commas, or `-` if there is none.
-pub(super) fn listed<T: AsRef<str>>(texts: impl IntoIterator<Item = T>) -> String {
+pub(crate) fn listed<T: AsRef<str>>(texts: impl IntoIterator<Item = T>) -> String {
     let texts: Vec<String> = texts.into_iter().map(|text| safe(text.as_ref())).collect();
     if texts.is_empty() { "-".to_owned() } else { texts.join(", ") }
 }
 
 /// Names of tokens and principals come from other users, and may contain control characters.
-pub(super) fn safe(text: &str) -> String {
+pub(crate) fn safe(text: &str) -> String {
     visible(text.as_bytes())
 }
 
@@ -122,6 +126,7 @@ mod tests {
             ("topic:orders", ResourceType::Topic, PatternType::Literal, "orders"),
             ("topic:*", ResourceType::Topic, PatternType::Literal, "*"),
             ("group:a:b.*", ResourceType::Group, PatternType::Prefixed, "a:b."),
+            ("transactional_id:job-*", ResourceType::TransactionalId, PatternType::Prefixed, "job-"),
         ] {
             assert_eq!(Resource::parse(text), Ok(Resource { kind, pattern, name: name.to_owned() }));
         }

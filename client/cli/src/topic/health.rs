@@ -156,6 +156,7 @@ mod tests {
             in_sync_replicas: in_sync.to_vec(),
             earliest_offset: latest,
             latest_offset: latest,
+            last_stable_offset: latest,
             size_bytes: None,
             state: "online".to_owned(),
         };

@@ -301,6 +301,7 @@ mod tests {
             in_sync_replicas: vec![1],
             earliest_offset: Some(5),
             latest_offset: Some(12),
+            last_stable_offset: Some(12),
             size_bytes: Some(1),
             state: "online".to_owned(),
         };

@@ -122,7 +122,7 @@ async fn plan(client: &Client, topic: &TopicDescription, arguments: &TrimArgumen
             }
             Before::Offset(offset) => offset,
             // All records are older.
-            Before::Time(_) => offsets.offset.unwrap_or(offsets.latest_offset),
+            Before::Time(_) => offsets.offset.unwrap_or(offsets.last_stable_offset),
         };
         let before_offset = before.max(offsets.earliest_offset);
         plan.push(Trimmed {

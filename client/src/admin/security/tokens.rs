@@ -46,6 +46,9 @@ pub struct Scope {
     /// The consumer groups.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<NamePattern>,
+    /// The transactional ids.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub transactional_ids: Vec<NamePattern>,
     /// Whether the operations apply to the cluster.
     pub cluster: bool,
 }

@@ -90,6 +90,7 @@ async fn a_log_is_compacted_while_it_is_used() {
                 let mut seen = BTreeMap::new();
                 while next < RECORDS {
                     let request = FetchRequest {
+                        isolation: crate::Isolation::Committed,
                         position: StartPosition::Offset(next),
                         reset: OffsetReset::Error,
                         limits: FetchLimits { max_bytes, min_bytes: 1, max_wait: LONG, max_offsets },

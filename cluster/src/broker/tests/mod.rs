@@ -30,6 +30,7 @@ mod durability;
 mod health;
 mod journal;
 mod losses;
+mod markers;
 mod produce;
 mod ranges;
 mod replication;
@@ -195,7 +196,8 @@ impl Node {
         max_wait: Duration,
     ) -> Result<(Vec<String>, Fetched), Error> {
         let limits = FetchLimits { max_bytes: 1 << 20, min_bytes: 1, max_wait, max_offsets: None };
-        let request = FetchRequest { position, reset: OffsetReset::Error, limits };
+        let request =
+            FetchRequest { isolation: crate::Isolation::Committed, position, reset: OffsetReset::Error, limits };
         let fetched = self.gateway.fetch(topic, PartitionIndex::new(0), request).await?;
         Ok((values(&fetched), fetched))
     }
@@ -221,8 +223,8 @@ impl Node {
 
 fn values(fetched: &Fetched) -> Vec<String> {
     let mut values = Vec::new();
-    for batch in StoredBatches::new(fetched.batches.clone()) {
-        for record in &batch.unwrap().records().unwrap() {
+    for batch in StoredBatches::new(fetched.batches.clone()).map(Result::unwrap).filter(|it| !it.header.is_control()) {
+        for record in &batch.records().unwrap() {
             let record = record.unwrap();
             if record.offset >= fetched.start {
                 values.push(String::from_utf8(record.value.unwrap().to_vec()).unwrap());

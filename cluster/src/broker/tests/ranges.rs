@@ -7,6 +7,7 @@ impl Node {
     /// The file ranges of all readable records.
     async fn ranges(&self, topic: &Arc<Topic>) -> Fetched<FileRanges> {
         let request = FetchRequest {
+            isolation: crate::Isolation::Committed,
             position: StartPosition::Earliest,
             reset: OffsetReset::Error,
             limits: FetchLimits { max_bytes: 1 << 20, min_bytes: 1, max_wait: Duration::ZERO, max_offsets: None },

@@ -70,6 +70,7 @@ async fn a_topic_with_only_old_records_becomes_empty() {
     }
     node.clock.pass(2 * HOUR_MS);
     let request = FetchRequest {
+        isolation: crate::Isolation::Committed,
         position: StartPosition::Latest,
         reset: OffsetReset::Error,
         limits: FetchLimits { max_bytes: 1 << 20, min_bytes: 1, max_wait: LONG, max_offsets: None },

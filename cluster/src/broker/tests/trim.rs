@@ -95,7 +95,11 @@ async fn a_waiting_fetch_notices_a_trim() {
     let topic = filled(&node, 10).await;
     let waiting = |position, reset| {
         let limits = FetchLimits { max_bytes: 1 << 20, min_bytes: 100 << 20, max_wait: LONG, max_offsets: None };
-        let mut fetch = Box::pin(node.gateway.fetch(&topic, FIRST, FetchRequest { position, reset, limits }));
+        let mut fetch = Box::pin(node.gateway.fetch(
+            &topic,
+            FIRST,
+            FetchRequest { isolation: crate::Isolation::Committed, position, reset, limits },
+        ));
         assert!((&mut fetch).now_or_never().is_none(), "it waits");
         fetch
     };

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tidegate_types::{GroupId, MemberId, Offset, TopicName, TopicPartition};
+use tidegate_types::{GroupId, MemberId, Offset, TopicId, TopicName, TopicPartition};
 
 use super::unexpected;
 use crate::error::{CommitError, Error};
@@ -25,7 +25,7 @@ pub struct PartitionLag {
     pub partition: TopicPartition,
     /// The committed offset; `None` if the group has committed none.
     pub committed: Option<CommittedOffset>,
-    /// The high watermark; `None` if the partition is not available.
+    /// The last stable offset; `None` if the partition is not available.
     pub latest: Option<Offset>,
     /// The records that the group has not read and that still exist; `None` if the partition is not available.
     pub records: Option<u64>,
@@ -117,7 +117,7 @@ impl Gateway {
             let topic = self.topic(partition.topic.as_str()).ok()?;
             let index = partition.partition;
             let log = logs.get(partition).ok().filter(|log| log.known_end().is_some());
-            let latest = log.map(|log| log.high_watermark);
+            let latest = log.map(|log| log.last_stable);
             let committed = committed.get(partition).map(|offset| (*offset).clone());
             let next_offset = committed
                 .as_ref()
@@ -160,6 +160,28 @@ impl Gateway {
         member: Option<(MemberId, GroupCursor)>,
         commits: Vec<OffsetCommit>,
     ) -> Result<(), Error> {
+        let checked = self.check_commits(group, member.as_ref().map(|(_, cursor)| cursor), commits, "").await?;
+        let member = member.map(|(member, cursor)| (member, cursor.presented));
+        // The groups of all users do not fit into the share of the one who restores them. Each gets an owner with its
+        // first member.
+        let is_restoring =
+            |at: &TopicPartition| self.topic(at.topic.as_str()).is_ok_and(|topic| topic.history.is_restoring);
+        let is_restore =
+            checked.iter().all(|(_, commit)| is_restoring(&commit.partition)) && self.authorize_administrator().is_ok();
+        let caller = self.owner().filter(|_| !is_restore);
+
+        let commit = GroupCall::Commit { group: group.clone(), member, commits: checked, caller };
+        self.broker.groups().call(&self.coordinator(group).await?, commit).await.map(|_| ())
+    }
+
+    /// Checks rights and ranges, and adds the ids of the topics. `pointer` names the object that has the offsets.
+    pub(super) async fn check_commits(
+        &self,
+        group: &GroupId,
+        cursor: Option<&GroupCursor>,
+        commits: Vec<OffsetCommit>,
+        pointer: &str,
+    ) -> Result<Vec<(TopicId, OffsetCommit)>, Error> {
         self.authorize_member(group, [])?;
         self.authorize_reading(commits.iter().map(|commit| commit.partition.topic.as_str()))?;
         let mut checked = Vec::with_capacity(commits.len());
@@ -174,29 +196,18 @@ impl Gateway {
             let end = open.log_end;
             // If the log has lost records that the member has read, the offset means those, not the ones that took
             // their place.
-            let read =
-                member.as_ref().and_then(|(_, cursor)| cursor.positions.get(&(topic.id, commit.partition.partition)));
+            let read = cursor.and_then(|cursor| cursor.positions.get(&(topic.id, commit.partition.partition)));
             let lost_in = read
                 .filter(|at| open.resume_at(at.next_offset, at.leader_epoch) < at.next_offset)
                 .and_then(|at| at.leader_epoch);
             commit.leader_epoch = commit.leader_epoch.or(lost_in).or(Some(open.epoch));
             if commit.next_offset > end {
                 let detail = format!("{} ends at offset {end}", commit.partition);
-                return Err(violation(&format!("/offsets/{index}/next_offset"), "out-of-range", detail));
+                return Err(violation(&format!("{pointer}/offsets/{index}/next_offset"), "out-of-range", detail));
             }
             checked.push((topic.id, commit));
         }
-        let member = member.map(|(member, cursor)| (member, cursor.presented));
-        // The groups of all users do not fit into the share of the one who restores them. Each gets an owner with its
-        // first member.
-        let is_restoring =
-            |at: &TopicPartition| self.topic(at.topic.as_str()).is_ok_and(|topic| topic.history.is_restoring);
-        let is_restore =
-            checked.iter().all(|(_, commit)| is_restoring(&commit.partition)) && self.authorize_administrator().is_ok();
-        let caller = self.owner().filter(|_| !is_restore);
-
-        let commit = GroupCall::Commit { group: group.clone(), member, commits: checked, caller };
-        self.broker.groups().call(&self.coordinator(group).await?, commit).await.map(|_| ())
+        Ok(checked)
     }
 
     /// Deletes a group's offsets in a topic that none of its members reads.

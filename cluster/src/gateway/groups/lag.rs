@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tidegate_types::{GroupId, Offset, PartitionIndex, StoredBatches, TopicName, TopicPartition};
+use tidegate_storage::Isolation;
+use tidegate_types::{GroupId, Offset, PartitionIndex, StoredBatches, Timestamp, TopicName, TopicPartition};
 use tokio::time::{Instant, timeout_at};
 
 use crate::forward::{LeaderWait, LogStates, PartitionRef};
@@ -16,6 +17,10 @@ use crate::subscription::{FetchLimits, Fetched, OffsetReset, StartPosition};
 
 /// How long the metrics wait for coordinators that are loading, and for records on a slow disk.
 pub(crate) const STATS_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The sizes of the reads that look for a group's next record. The first one finds it, unless many aborted transactions
+/// come before it.
+const AGE_READ_BYTES: [usize; 2] = [1, 1 << 20];
 
 /// The next offsets of a group in the partitions of one topic.
 pub(crate) type NextOffsets = Vec<(PartitionIndex, Offset)>;
@@ -119,24 +124,31 @@ impl Gateway {
         partition: PartitionIndex,
         next_offset: Offset,
     ) -> Option<Duration> {
-        let limits = FetchLimits { max_bytes: 1, min_bytes: 0, max_wait: Duration::ZERO, max_offsets: None };
         // Only a timestamp leaves the node, so the caller need not be allowed to read.
-        let log =
-            self.subscribe_to(topic, partition, StartPosition::Offset(next_offset.get()), OffsetReset::Earliest).await;
-        let fetched: Fetched = log.ok()?.fetch_one(limits).await.ok()?;
-        let work = Work::on_batches(&fetched.batches);
-        let first = move || {
-            for batch in StoredBatches::new(fetched.batches).flatten() {
-                let records = batch.records().ok()?;
-                if let Some(record) = records.iter().flatten().find(|record| record.offset >= next_offset) {
-                    return Some(record.timestamp);
-                }
+        let from = StartPosition::Offset(next_offset.get());
+        let mut log =
+            self.subscribe_to(topic, partition, from, OffsetReset::Earliest, Isolation::Committed).await.ok()?;
+
+        for max_bytes in AGE_READ_BYTES {
+            let limits = FetchLimits { max_bytes, min_bytes: 0, max_wait: Duration::ZERO, max_offsets: None };
+            let fetched: Fetched = log.fetch_one(limits).await.ok()?;
+            let work = Work::on_batches(&fetched.batches);
+            if let Some(written) = self.compute(work, move || first_timestamp(fetched)).await.ok()? {
+                // The clock of the client may be ahead.
+                let age = self.now().millis().saturating_sub(written.millis());
+                return Some(Duration::from_millis(u64::try_from(age).unwrap_or(0)));
             }
-            None
-        };
-        let written = self.compute(work, first).await.ok()??;
-        // The clock of the client may be ahead.
-        let age = self.now().millis().saturating_sub(written.millis());
-        Some(Duration::from_millis(u64::try_from(age).unwrap_or(0)))
+        }
+        None
     }
+}
+
+fn first_timestamp(fetched: Fetched) -> Option<Timestamp> {
+    for batch in StoredBatches::new(fetched.batches).flatten().filter(|batch| !batch.header.is_control()) {
+        let records = batch.records().ok()?;
+        if let Some(record) = records.iter().flatten().find(|record| record.offset >= fetched.start) {
+            return Some(record.timestamp);
+        }
+    }
+    None
 }

@@ -19,6 +19,8 @@ use crate::subscription::{Fetched, LogHandle};
 #[derive(Debug, Clone)]
 pub struct GroupMember {
     pub(super) presented: MemberEpoch,
+    /// As [`GroupCursor::origins`].
+    pub(super) origins: BTreeMap<(TopicId, PartitionIndex), Offset>,
     /// Its partitions, and the offset of the next record in each.
     pub assignment: Vec<MemberPosition>,
     /// Partitions whose acknowledged offsets were not committed, or whose seek had no effect, because the member does
@@ -65,7 +67,14 @@ impl GroupMember {
                 },
             )
         };
-        GroupCursor { presented: self.presented, positions: self.assignment.iter().map(position).collect() }
+        let positions = self.assignment.iter().map(position).collect();
+        GroupCursor { presented: self.presented, positions, origins: self.origins.clone() }
+    }
+
+    /// Notes where the member begins in the partitions that the cursor of its call lacks.
+    pub(super) fn note_origins(&mut self, cursor: &GroupCursor) {
+        let new = self.assignment.iter().filter(|at| !cursor.positions.contains_key(&at.key()));
+        self.origins = new.map(|at| (at.key(), at.next_offset)).collect();
     }
 
     /// Adds those of the partitions to `rejected` that the member does not have.
@@ -183,7 +192,15 @@ impl Gateway {
         }
 
         let rejected = self.names(&state.rejected);
-        GroupMember { presented: state.presented, assignment, rejected, gaps, subscription: state.subscription }
+        let origins = BTreeMap::new();
+        GroupMember {
+            presented: state.presented,
+            origins,
+            assignment,
+            rejected,
+            gaps,
+            subscription: state.subscription,
+        }
     }
 
     pub(super) fn names(&self, positions: &[Position]) -> Vec<TopicPartition> {

@@ -5,6 +5,7 @@ pub(super) mod lag;
 mod long_poll;
 pub(super) mod member;
 pub(super) mod reset;
+pub(super) mod transactional;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
@@ -274,13 +275,13 @@ impl Gateway {
                 now.presented.revocation != 0 && now.presented.revocation != cursor.presented.revocation;
             let is_heartbeat = limits.max_bytes == 0;
             let has_changed = !now.assignment.iter().map(MemberPosition::key).eq(cursor.positions.keys().copied());
+            if has_changed && self.metadata().image.has_transactions() {
+                now.note_origins(cursor);
+            }
             let (mut log, is_whole) =
                 self.positions_of(&now, &logs, |at| !is_heartbeat && !poll.paused.contains(at)).await?;
-            let max_wait = match deadline.saturating_duration_since(Instant::now()) {
-                _ if has_to_confirm || has_changed || !now.gaps.is_empty() => Duration::ZERO,
-                left if is_whole || self.broker.leaders().is_alone() => left,
-                left => left.min(UNAVAILABLE_WAIT),
-            };
+            let is_urgent = has_to_confirm || has_changed || !now.gaps.is_empty();
+            let max_wait = if is_urgent { Duration::ZERO } else { self.poll_wait(deadline, is_whole) };
             let fetched = tokio::select! {
                 biased;
                 () = guard.until_news(news), if !max_wait.is_zero() => {
@@ -290,7 +291,7 @@ impl Gateway {
                 }
                 fetched = read(&mut log, FetchLimits { max_wait, ..limits }) => fetched?,
             };
-            if !fetched.is_empty() {
+            if fetched.iter().any(|fetched| !fetched.batches.is_empty()) {
                 guard.allow_processing(idle_at).await?;
             }
             // The node may have lost its standing during the wait, and the caller a right.
@@ -300,6 +301,12 @@ impl Gateway {
             guard.call = None;
             return Ok((now, fetched));
         }
+    }
+
+    /// How long a poll may wait. `is_whole` says that all its partitions can be read.
+    fn poll_wait(&self, deadline: Instant, is_whole: bool) -> Duration {
+        let left = deadline.saturating_duration_since(Instant::now());
+        if is_whole || self.broker.leaders().is_alone() { left } else { left.min(UNAVAILABLE_WAIT) }
     }
 
     /// Where a group begins in the topics of a subscription, without those in `known`.
@@ -326,7 +333,7 @@ impl Gateway {
             let leader_epoch = log.as_ref().ok().map(|log| log.epoch);
             let next_offset = match start {
                 GroupStart::Earliest => log.map_or(Offset::ZERO, |log| log.log_start),
-                GroupStart::Latest => log.map(|log| log.known_end().unwrap_or(log.log_end))?,
+                GroupStart::Latest => log.map(|log| log.known_end().map_or(log.log_end, |_| log.last_stable))?,
             };
             starts.push((Position { topic, partition: at.partition, next_offset, leader_epoch }, at.topic));
         }
@@ -358,7 +365,7 @@ impl Gateway {
         let context = Arc::clone(self.broker.fetch_context());
         let is_whole = readable.len() == positions.len();
         Ok((
-            Subscription::new(context, readable, OffsetReset::Earliest, ReadBound::HighWatermark)
+            Subscription::new(context, readable, OffsetReset::Earliest, ReadBound::LastStable)
                 .await?
                 .begin_by_offsets(),
             is_whole,

@@ -66,7 +66,8 @@ impl Gateway {
             for open in self.broker.logs().open(&Vec::from_iter(topic.partition_names())).await {
                 let open = open?;
                 let earliest = open.log_start();
-                let latest = open.offsets().known_end().ok_or(Error::LeaderUnavailable)?;
+                let offsets = open.offsets();
+                let latest = offsets.known_end().map(|_| offsets.last_stable).ok_or(Error::LeaderUnavailable)?;
                 let before = committed.get(open.id());
                 let within = |offset: u64| Offset::new(offset).unwrap_or(latest).min(latest).max(earliest);
                 let after = match to {

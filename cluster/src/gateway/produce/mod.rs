@@ -18,18 +18,19 @@ pub(super) mod topic_rules;
 use std::sync::Arc;
 
 use tidegate_types::limits::BATCH_HEADER_BYTES;
-use tidegate_types::{PartitionIndex, ProducerStamp, RecordBatch, RecordSetBuilder, Timestamp};
+use tidegate_types::{Offset, PartitionIndex, ProducerStamp, RecordBatch, RecordSet, RecordSetBuilder, Timestamp};
 
 use self::error::ProduceError;
 use self::options::{KeyRouting, ProduceOptions, key_scope};
 use self::part::Part;
 use self::partitioner::Partitioner;
-use self::pending::{PendingProduce, State};
+use self::pending::{FirstAttempt, PendingProduce, State};
 use self::request_identity::{RequestIdentity, RequestStamp};
 use self::response::RecordPlacement;
 use self::topic_rules::{NewRecord, RecordError, RecordErrors, TopicRules, limit_error};
 use super::Gateway;
 use super::topics::restore::check_restored;
+use super::topics::violation;
 use crate::append::{Acks, BatchStamps, Payload};
 use crate::error::Error;
 use crate::forward::{PartitionRef, Slot};
@@ -64,6 +65,23 @@ pub struct Produce<'g> {
     is_final: bool,
 }
 
+/// The checked records of a produce that a transaction writes.
+#[derive(Debug)]
+pub(super) struct CheckedRecords {
+    pub(super) topic: Arc<Topic>,
+    pub(super) expected_offset: Option<Offset>,
+    /// One batch for each partition.
+    pub(super) sets: Vec<(PartitionIndex, RecordSet)>,
+    pub(super) placements: Vec<RecordPlacement>,
+}
+
+impl CheckedRecords {
+    pub(super) fn shares_a_partition(&self, other: &Self) -> bool {
+        let has = |wanted| self.sets.iter().any(|(partition, _)| *partition == wanted);
+        self.topic.id == other.topic.id && other.sets.iter().any(|(partition, _)| has(*partition))
+    }
+}
+
 /// Stored batches, all for the partition that the request names.
 #[derive(Debug, Default)]
 pub(super) struct StoredPart {
@@ -86,6 +104,12 @@ impl Gateway {
             Some(self.topic_for(Operation::Write, topic.name.as_str())?).filter(|current| current.id == topic.id);
         let topic = current.ok_or_else(|| Error::TopicNotFound(topic.name.to_string()))?;
         self.check_not_internal(&topic.name)?;
+        if options.expected_offset.is_some() {
+            self.check_has_transactions()?;
+            if options.partition.is_none() {
+                return Err(violation("/expected_offset", "needs-partition", "a condition needs a partition"));
+            }
+        }
         options.routing = KeyRouting::of(&topic, &options);
         let routed_over = options.routing.map(|routing| routing.used);
         let partition_count = routed_over.unwrap_or(topic.partition_count());
@@ -209,6 +233,7 @@ impl<'g> Produce<'g> {
         }
         let next_sequence = self.next_sequence(stamp);
         let is_keyed = self.options.identity.is_key();
+        let first_attempt = self.options.expected_offset.and_then(|_| self.first_attempt(&stamps));
         let now = broker.now();
         // With `acks=none` the request ends before its records are written, and the client may send the next one.
         let is_awaited = self.options.acks != Acks::None;
@@ -229,7 +254,7 @@ impl<'g> Produce<'g> {
                 }
                 None => forward().reserve(bytes)?,
             };
-            slots.push((partition, slot, payload, bytes));
+            slots.push((partition, slot.expecting(self.options.expected_offset), payload, bytes));
         }
         let acks = self.options.acks;
         let appends =
@@ -240,7 +265,35 @@ impl<'g> Produce<'g> {
             records: self.records,
             next_sequence,
             is_keyed,
+            first_attempt,
         })
+    }
+
+    /// `None` unless another node can have an earlier copy of this request to one partition.
+    fn first_attempt(&self, stamps: &[BatchStamps]) -> Option<Box<FirstAttempt>> {
+        let broker = Some(self.gateway.broker.clone()).filter(|broker| !broker.leaders().is_alone())?;
+        let stamps = stamps.first().filter(|stamps| !stamps.is_empty())?.clone();
+        Some(Box::new(FirstAttempt { broker, of: PartitionRef::new(&self.topic, self.options.partition?), stamps }))
+    }
+
+    /// Ends a produce without writing it.
+    ///
+    /// # Errors
+    /// The broken rules.
+    pub(super) fn into_checked(mut self) -> Result<CheckedRecords, ProduceError> {
+        assert!(self.batches.count == 0 && self.divisible_records().is_none(), "each partition has one set of records");
+        if self.record_count == 0 {
+            return Err(ProduceError::Empty);
+        }
+        check_restored(&self.topic)?;
+        self.check_batch_sizes();
+        if let Some(refusal) = self.refusal() {
+            return Err(refusal);
+        }
+
+        let sets = self.parts.into_iter().map(|part| (part.partition, part.set.finish())).collect();
+        let expected_offset = self.options.expected_offset;
+        Ok(CheckedRecords { topic: self.topic, expected_offset, sets, placements: self.records })
     }
 
     /// The stamps of the batches for one partition; none if a retry cannot be recognised.
@@ -290,7 +343,14 @@ impl<'g> Produce<'g> {
             partitions.push((PartitionRef::new(&self.topic, partition), stamps));
         }
         let state = State::Searching { broker: broker.clone(), partitions, refusal: Box::new(refusal) };
-        Ok(PendingProduce { acks: self.options.acks, state, records: self.records, next_sequence, is_keyed })
+        Ok(PendingProduce {
+            acks: self.options.acks,
+            state,
+            records: self.records,
+            next_sequence,
+            is_keyed,
+            first_attempt: None,
+        })
     }
 
     /// Encodes a record into its part and returns its timestamp. The error of a broken rule is kept.
@@ -435,5 +495,6 @@ fn payload_bytes(payload: &Payload) -> usize {
     match payload {
         Payload::Records { set, .. } => set.bytes() + BATCH_HEADER_BYTES,
         Payload::Batches(batches) => batches.iter().map(RecordBatch::len).sum(),
+        Payload::Marker(_) => 0,
     }
 }

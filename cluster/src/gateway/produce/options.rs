@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tidegate_types::PartitionIndex;
+use tidegate_types::{Offset, PartitionIndex};
 
 use super::request_identity::RequestIdentity;
 use crate::append::Acks;
@@ -25,6 +25,8 @@ pub struct ProduceOptions {
     pub divisible_records: Option<usize>,
     /// The partition of all records.
     pub partition: Option<PartitionIndex>,
+    /// The records are written only if `partition` has no record at or after this offset, and has reached it.
+    pub expected_offset: Option<Offset>,
     /// The partition of records without a key; `None` lets the gateway choose.
     pub keyless_partition: Option<PartitionIndex>,
     /// The result of [`crate::gateway::Gateway::route`].

@@ -12,7 +12,7 @@ use super::error::{PartialWrite, ProduceError};
 use super::response::{PartitionResult, ProduceResponse, RecordPlacement};
 use crate::append::{Acks, AppendReceipt, BatchStamps, PendingAppend};
 use crate::broker::Broker;
-use crate::error::Error;
+use crate::error::{Error, TransactionError};
 use crate::forward::{PartitionCall, PartitionRef};
 
 /// A produce that has been submitted. Its writes run to their end whether or not the result is awaited.
@@ -24,6 +24,30 @@ pub struct PendingProduce {
     pub(super) records: Vec<RecordPlacement>,
     pub(super) next_sequence: Option<i32>,
     pub(super) is_keyed: bool,
+    pub(super) first_attempt: Option<Box<FirstAttempt>>,
+}
+
+/// Where an earlier copy of a request with a condition would be.
+#[derive(Debug)]
+pub(super) struct FirstAttempt {
+    pub(super) broker: Broker,
+    pub(super) of: PartitionRef,
+    pub(super) stamps: BatchStamps,
+}
+
+impl FirstAttempt {
+    /// Replaces a failed condition by the receipt of the earlier copy, if the current leader has one. A replaced leader
+    /// does not know that copy.
+    async fn settle(self, results: PartitionResults, deadline: Instant) -> Result<PartitionResults, Error> {
+        if !matches!(results[..], [(_, Err(Error::Transaction(TransactionError::ConditionFailed { .. })))]) {
+            return Ok(results);
+        }
+        if !matches!(timeout_at(deadline, self.broker.quorum().barrier()).await, Ok(Ok(_))) {
+            return Err(Error::LeaderUnavailable);
+        }
+        let found = search(&self.broker, vec![(self.of, self.stamps)], deadline).await;
+        Ok(if matches!(found[..], [(_, Err(Error::NotWritten))]) { results } else { found })
+    }
 }
 
 /// What a retry must repeat, besides the records.
@@ -80,7 +104,10 @@ impl PendingProduce {
                     let is_moved = matches!(result, Err(Error::NotLeader { .. }));
                     results.push((partition, if is_moved { Err(Error::LeaderUnavailable) } else { result }));
                 }
-                results
+                match self.first_attempt {
+                    Some(first_attempt) => Box::pin(first_attempt.settle(results, deadline)).await?,
+                    None => results,
+                }
             }
             State::Searching { broker, partitions, refusal } => {
                 let results = Box::pin(search(&broker, partitions, deadline)).await;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use tidegate_storage::Isolation;
 use tidegate_types::{BatchError, PartitionIndex, StoredBatches};
 
 use crate::append::{AppendReceipt, DuplicateStatus};
@@ -77,9 +78,10 @@ async fn read_timestamps(
 ) -> Result<BTreeMap<u64, i64>, Error> {
     let first = receipt.base_offset.get();
     let last = receipt.last_offset.get();
-    // The first records may have been trimmed.
+    // The first records may have been trimmed. An open transaction before them must not hide them.
+    let from = StartPosition::Offset(first);
     let mut reader =
-        gateway.subscribe_to(topic, partition, StartPosition::Offset(first), OffsetReset::Earliest).await?;
+        gateway.subscribe_to(topic, partition, from, OffsetReset::Earliest, Isolation::Uncommitted).await?;
     let mut found = BTreeMap::new();
     while let Some(fetched) = reader.next(LIMITS).await?.pop() {
         let work = Work::on_batches(&fetched.batches);

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use tidegate_storage::Isolation;
 use tidegate_types::{PartitionIndex, TopicPartition};
 
 use crate::error::Error;
@@ -25,6 +26,8 @@ pub struct FetchRequest {
     pub reset: OffsetReset,
     /// How much to read, and how long to wait for it.
     pub limits: FetchLimits,
+    /// Whether the records of open and aborted transactions are read.
+    pub isolation: Isolation,
 }
 
 impl FetchRequest {
@@ -96,20 +99,21 @@ impl Gateway {
         self.broker.leaders().is_alone() || self.broker.partitions().leading(topic, partition).is_ok()
     }
 
-    /// Reads on in one partition, up to the high watermark. It does not check the caller's rights.
+    /// Reads on in one partition. It does not check the caller's rights.
     pub(crate) async fn subscribe_to(
         &self,
         topic: &Topic,
         partition: PartitionIndex,
         position: StartPosition,
         reset: OffsetReset,
+        isolation: Isolation,
     ) -> Result<Subscription, Error> {
         let log = self.open(topic, partition).await?;
         let from = vec![(self.broker.logs().for_reader(log, position.seen()).await?, position)];
-        Ok(Subscription::new(Arc::clone(self.broker.fetch_context()), from, reset, ReadBound::HighWatermark).await?)
+        Ok(Subscription::new(Arc::clone(self.broker.fetch_context()), from, reset, isolation.into()).await?)
     }
 
-    /// Reads stored batches below the high watermark into memory. The result has none if there are none in time, or the
+    /// Reads stored batches into memory. The result has none if there are none in time, or the
     /// node is stopping.
     ///
     /// # Errors
@@ -120,17 +124,17 @@ impl Gateway {
         partition: PartitionIndex,
         request: FetchRequest,
     ) -> Result<Fetched, Error> {
-        let FetchRequest { position, reset, limits } = request;
+        let FetchRequest { position, reset, limits, isolation } = request;
         let name = [topic.name.as_str()];
         self.authorize_reading(name)?;
         request.check_restored(topic)?;
-        let fetched = self.subscribe_to(topic, partition, position, reset).await?.fetch_one(limits).await;
+        let fetched = self.subscribe_to(topic, partition, position, reset, isolation).await?.fetch_one(limits).await;
         // The node may have lost its standing during the wait, and the caller its right.
         self.confirm().await?;
         self.authorize_reading(name).and(fetched)
     }
 
-    /// Reads stored batches of several partitions, up to the high watermark, with one wait for all of them. Returns one
+    /// Reads stored batches of several partitions, with one wait for all of them. Returns one
     /// entry for each partition: first those that were read, then the others without batches. No partition may be given
     /// twice.
     ///
@@ -141,10 +145,11 @@ impl Gateway {
         from: Vec<(TopicPartition, StartPosition)>,
         reset: OffsetReset,
         limits: FetchLimits,
+        isolation: Isolation,
     ) -> Result<Vec<Fetched>, FetchError> {
         let from = self.open_all(from).await?;
         let context = Arc::clone(self.broker.fetch_context());
-        let fetched = Subscription::new(context, from, reset, ReadBound::HighWatermark)
+        let fetched = Subscription::new(context, from, reset, isolation.into())
             .await?
             .begin_by_offsets()
             .fetch_each(limits)
@@ -167,11 +172,11 @@ impl Gateway {
         partition: PartitionIndex,
         request: FetchRequest,
     ) -> Result<Fetched<FileRanges>, Error> {
-        let FetchRequest { position, reset, limits } = request;
+        let FetchRequest { position, reset, limits, isolation } = request;
         let name = [topic.name.as_str()];
         self.authorize_reading(name)?;
         request.check_restored(topic)?;
-        let fetched = self.subscribe_to(topic, partition, position, reset).await?.fetch_one(limits).await;
+        let fetched = self.subscribe_to(topic, partition, position, reset, isolation).await?.fetch_one(limits).await;
         // The node may have lost its standing during the wait, and the caller its right.
         self.confirm().await?;
         self.authorize_reading(name).and(fetched)

@@ -89,9 +89,9 @@ impl Gateway {
         }
     }
 
-    /// The latest record of each key from `from` on: up to the high watermark, or as far as the index has room. Records
-    /// without a key are left out. `None` if records were deleted meanwhile; the caller checks its position and calls
-    /// again.
+    /// The latest record of each key from `from` on: up to the last stable offset, or as far as the index has room.
+    /// Records without a key are left out. `None` if records were deleted meanwhile; the caller checks its position and
+    /// calls again.
     ///
     /// # Errors
     /// As [`LogHandle::read`]; [`Error::Batch`] for a damaged batch.

@@ -7,6 +7,7 @@ use crate::pools::Pool;
 use crate::replica_manager::ReplicaCounts;
 use crate::security::principal::Principal;
 use crate::security::{Operation, Resource};
+use crate::transactions::{Call, OwnerUsage, Reply};
 
 /// What one owner holds of one pool.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,6 +44,7 @@ impl Gateway {
         self.authorize(Operation::Describe, Resource::CLUSTER)?;
         let mut all = fullest(self.usage_of_groups().await?);
         all.extend(fullest(self.usage_of_replicas()));
+        all.extend(fullest(self.usage_of_transactions().await?));
         let mut add = |owner: &Principal, pool, used, limit| {
             all.extend((used > 0).then(|| Usage { owner: owner.clone(), pool, used, limit }))
         };
@@ -80,6 +82,17 @@ impl Gateway {
                     limit: holdings.limit(used, is_shared),
                 });
             }
+        }
+        Ok(all)
+    }
+
+    /// What each owner holds of each coordinator of transactions.
+    async fn usage_of_transactions(&self) -> Result<Vec<Usage>, Error> {
+        let mut all = Vec::new();
+        for reply in self.ask_all_coordinators(Call::Usage).await? {
+            let Reply::Usage(owners) = reply else { continue };
+            let usage = |OwnerUsage { owner, used, limit }| Usage { owner, pool: "transaction_bytes", used, limit };
+            all.extend(owners.into_iter().map(usage));
         }
         Ok(all)
     }

@@ -222,6 +222,6 @@ impl Gateway {
 fn add_positions(sums: &mut GroupReading, topic: &TopicName, positions: &NextOffsets, logs: &LogStates) {
     for &(partition, next) in positions {
         let Ok(log) = logs.of(topic, partition) else { continue };
-        sums.add(next, log.high_watermark, log.unread(next));
+        sums.add(next, log.records_end, log.unread(next));
     }
 }

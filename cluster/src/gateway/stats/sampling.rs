@@ -86,8 +86,8 @@ impl Gateway {
                 for (partition, at) in positions {
                     let Some(Some(log)) = states.get(partition.get() as usize) else { continue };
                     let next = log.resume_at(at.next_offset, at.leader_epoch);
-                    sums.add(next, log.high_watermark, log.unread(next));
-                    in_topic.add(next, log.high_watermark, log.unread(next));
+                    sums.add(next, log.records_end, log.unread(next));
+                    in_topic.add(next, log.records_end, log.unread(next));
                 }
             }
         }

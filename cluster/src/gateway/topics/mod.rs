@@ -276,9 +276,12 @@ impl Gateway {
             _ => Availability::Online,
         };
         let log = log.ok();
+        let whole = log.filter(|log| log.known_end().is_some());
         PartitionDescription {
             earliest: log.map(|log| log.log_start),
             latest: log.and_then(LogState::known_end),
+            last_stable: whole.map(|log| log.last_stable),
+            records_end: whole.map(|log| log.records_end),
             size_bytes: log.map(|log| log.size_bytes),
             availability,
         }

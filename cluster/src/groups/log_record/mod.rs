@@ -5,11 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidegate_types::{Assignor, GroupId, LeaderEpoch, MemberId, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
+use tidegate_types::{
+    Assignor, GroupId, LeaderEpoch, MemberId, Offset, PartitionIndex, ProducerStamp, Timestamp, TopicId, TopicName,
+};
 
 use super::assignor::Assignment;
 pub(crate) use super::state::GroupRecord;
 use super::state::{AwaitedTopic, AwaitedTopics, CommittedOffset, GroupSubscription, Ownership};
+use crate::append::Marker;
 use crate::coordinator::wire::{Reader, WireError, Writer};
 use crate::security::principal::Principal;
 
@@ -38,6 +41,8 @@ const DROPPED_AT_TAG: usize = 1_011;
 /// The awaited topics, in the epoch of the targets: for each, 0 for a name or 1 for a pattern, its text, and its time
 /// in ms since 1970. Since cluster version 6.
 const AWAITED_TAG: usize = 1_012;
+/// The number of the transaction's step that has written an offset, unless it is 0. Since cluster version 7.
+const STEP_TAG: usize = 1_013;
 /// Kafka's number of the topic's id in an offset value.
 const TOPIC_ID_TAG: usize = 0;
 
@@ -45,8 +50,30 @@ const TOPIC_ID_TAG: usize = 0;
 const STABLE: i8 = 0;
 const UNREVOKED_PARTITIONS: i8 = 1;
 
+/// What takes one offset in the log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum LogEntry {
+    Plain(GroupId, GroupRecord),
+    /// An offset in the step of a transaction with this number.
+    Pending {
+        stamp: ProducerStamp,
+        number: u32,
+        group: GroupId,
+        record: GroupRecord,
+    },
+    Marker {
+        marker: Marker,
+        timestamp: Timestamp,
+    },
+}
+
 /// The key and value of a record. A value of `None` is a tombstone.
 pub(crate) fn encode(group: &GroupId, record: &GroupRecord) -> (Vec<u8>, Option<Vec<u8>>) {
+    encode_in_step(group, record, 0)
+}
+
+/// As [`encode`], for the step of a transaction with this number.
+pub(super) fn encode_in_step(group: &GroupId, record: &GroupRecord, number: u32) -> (Vec<u8>, Option<Vec<u8>>) {
     let key = |kind, member: Option<&MemberId>| {
         let mut key = Writer::new(kind);
         key.string(group.as_str());
@@ -61,7 +88,7 @@ pub(crate) fn encode(group: &GroupId, record: &GroupRecord) -> (Vec<u8>, Option<
             key.string(group.as_str());
             key.string(topic.as_str());
             key.i32(partition.get().cast_signed());
-            (key.finish(), value.as_ref().map(encode_offset))
+            (key.finish(), value.as_ref().map(|offset| encode_offset(offset, number)))
         }
         GroupRecord::Epoch { value, owner } => {
             (key(kind::EPOCH, None), value.map(|epoch| encode_epoch(epoch, owner.as_ref())))
@@ -106,7 +133,7 @@ pub(crate) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<(GroupId
         kind::OFFSET => GroupRecord::Offset {
             topic: TopicName::new(key.string()?).map_err(|_| WireError::OutOfRange)?,
             partition: partition(key.i32()?)?,
-            value: versioned(OFFSET_VERSION)?.map(decode_offset).transpose()?,
+            value: versioned(OFFSET_VERSION)?.map(decode_offset).transpose()?.map(|(offset, _)| offset),
         },
         kind::EPOCH => decode_epoch(versioned(VERSION)?)?,
         kind::TARGET_EPOCH => decode_target_epoch(versioned(VERSION)?)?,
@@ -190,7 +217,7 @@ fn decode_target_epoch(value: Option<Reader<'_>>) -> Result<GroupRecord, WireErr
     Ok(GroupRecord::TargetEpoch { value: Some(epoch), awaited })
 }
 
-fn encode_offset(offset: &CommittedOffset) -> Vec<u8> {
+fn encode_offset(offset: &CommittedOffset, step: u32) -> Vec<u8> {
     let mut value = Writer::new(OFFSET_VERSION);
     value.i64(offset.next_offset.to_i64());
     value.i32(offset.leader_epoch.map_or(-1, LeaderEpoch::get));
@@ -198,33 +225,38 @@ fn encode_offset(offset: &CommittedOffset) -> Vec<u8> {
     value.i64(offset.committed_at.millis());
     let mut tags = vec![(TOPIC_ID_TAG, offset.topic_id.get().as_bytes().to_vec())];
     tags.extend(offset.dropped_at.map(|at| (DROPPED_AT_TAG, at.millis().to_be_bytes().to_vec())));
+    tags.extend((step > 0).then(|| (STEP_TAG, step.to_be_bytes().to_vec())));
     value.tags(&tags);
     value.finish()
 }
 
-fn decode_offset(mut value: Reader<'_>) -> Result<CommittedOffset, WireError> {
+/// The number of the step in the value of an offset.
+pub(super) fn decode_step(value: &[u8]) -> Result<u32, WireError> {
+    let mut value = Reader::new(value);
+    let _version = value.i16()?;
+    decode_offset(value).map(|(_, step)| step)
+}
+
+fn decode_offset(mut value: Reader<'_>) -> Result<(CommittedOffset, u32), WireError> {
     let next_offset = Offset::from_i64(value.i64()?).ok_or(WireError::OutOfRange)?;
     let leader_epoch = Some(value.i32()?).filter(|epoch| *epoch >= 0).map(LeaderEpoch::new);
     let metadata = value.compact_string()?.unwrap_or_default().to_owned();
     let committed_at = Timestamp::from_millis(value.i64()?);
     let mut topic_id = None;
     let mut dropped_at = None;
+    let mut step = 0;
     value.tags(|tag, mut field| {
         if tag == TOPIC_ID_TAG {
             topic_id = Some(field.topic_id()?);
         } else if tag == DROPPED_AT_TAG {
             dropped_at = Some(Timestamp::from_millis(field.i64()?));
+        } else if tag == STEP_TAG {
+            step = field.i32()?.cast_unsigned();
         }
         Ok(())
     })?;
-    Ok(CommittedOffset {
-        next_offset,
-        leader_epoch,
-        metadata,
-        committed_at,
-        topic_id: topic_id.ok_or(WireError::OutOfRange)?,
-        dropped_at,
-    })
+    let topic_id = topic_id.ok_or(WireError::OutOfRange)?;
+    Ok((CommittedOffset { next_offset, leader_epoch, metadata, committed_at, topic_id, dropped_at }, step))
 }
 
 fn encode_subscription(subscription: &GroupSubscription) -> Vec<u8> {

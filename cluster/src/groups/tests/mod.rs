@@ -4,6 +4,7 @@
 mod owners;
 mod scenarios;
 mod time_limits;
+mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::all_groups::{GroupCoordinator, Step};
-use super::log_record::{decode, encode};
+use super::log_record::{GroupRecord, LogEntry, decode, encode};
 use super::member_state::{MemberState, Position};
 use super::membership::MemberEpoch;
 use super::state::GroupSubscription;
@@ -151,6 +152,14 @@ fn member(index: usize) -> MemberId {
     MemberId::new(&format!("m{index}")).unwrap()
 }
 
+/// The records of a step without transactions.
+fn plain(step: &Step) -> impl Iterator<Item = (&GroupId, &GroupRecord)> {
+    step.records.iter().map(|entry| match entry {
+        LogEntry::Plain(group, record) => (group, record),
+        other => panic!("{other:?}"),
+    })
+}
+
 impl Simulation {
     fn new() -> Self {
         let mut simulation = Self {
@@ -170,7 +179,7 @@ impl Simulation {
     fn step<T>(&mut self, act: impl FnOnce(&mut GroupCoordinator, &mut Step) -> T) -> T {
         let mut step = Step { now: self.now, wall: Timestamp::from_millis(1), records: Vec::new() };
         let result = act(&mut self.coordinator, &mut step);
-        self.log.extend(step.records.iter().map(|(group, record)| encode(group, record)));
+        self.log.extend(plain(&step).map(|(group, record)| encode(group, record)));
         result
     }
 

@@ -107,7 +107,7 @@ fn the_first_member_decides_the_owner() {
     }
 
     let mut next = GroupCoordinator::default();
-    log.records.iter().for_each(|(group, record)| next.apply(group.clone(), record, log.wall));
+    super::plain(&log).for_each(|(group, record)| next.apply(group.clone(), record, log.wall));
     next.begin(image(1), &mut step());
     assert_eq!(next.holdings, coordinator.holdings);
     assert_eq!(next.holdings.owners().count(), 2);

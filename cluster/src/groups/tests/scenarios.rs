@@ -12,7 +12,7 @@ use super::super::member_state::MemberTimeout;
 use super::super::membership::MemberEpoch;
 use super::super::state::GroupSubscription;
 use super::{Act, Simulation, id, image, member, subscription};
-use crate::error::{CommitError, MemberError};
+use crate::error::{CommitError, Error, MemberError};
 use crate::groups::all_groups::{GroupCoordinator, Step};
 use crate::metadata::image::MetadataImage;
 
@@ -114,7 +114,9 @@ fn members_commit_their_partitions() {
             OffsetCommit { partition: at, next_offset, leader_epoch: None, metadata: String::new(), expected },
         )];
         let group = simulation.group.clone();
-        simulation.step(|coordinator, step| coordinator.commit_offsets(step, (&group, by.as_ref()), &commits))
+        let result =
+            simulation.step(|coordinator, step| coordinator.commit_offsets(step, (&group, by.as_ref()), &commits));
+        result.map_err(|error| if let Error::Commit(error) = error { error } else { panic!("{error}") })
     };
     let own = || Some((member(0), presented));
     assert_eq!(commit(&mut simulation, own(), 1, 9, None), Ok(()));
@@ -143,7 +145,7 @@ fn unused_groups_expire() {
         records: Vec::new(),
     };
     let mut log = Vec::new();
-    let mut record = |step: Step| log.extend(step.records.into_iter().map(|(_, record)| (record, step.wall)));
+    let mut record = |step: Step| log.extend(super::plain(&step).map(|(_, record)| (record.clone(), step.wall)));
     let mut coordinator = GroupCoordinator::default();
     coordinator.begin(Arc::clone(&image), &mut at(0));
     let mut step = at(0);

@@ -16,9 +16,11 @@ use super::evidence::LogTip;
 use super::history::HistoryChange;
 use super::node::NodeProcess;
 use super::secret::ClusterSecret;
-use super::version::{self, ACCOUNTS, EVIDENCE, FIRST, NODES, OWNERS};
+use super::version::{self, ACCOUNTS, EVIDENCE, FIRST, NODES, OWNERS, TRANSACTIONS};
 use crate::security::principal::Principal;
-use crate::security::{AccountChange, AccountRejection, AuditEvent, AuditKind, TokenKind};
+use crate::security::{
+    AccountChange, AccountEntry, AccountRejection, Acl, AuditEvent, AuditKind, ResourceType, Token, TokenKind,
+};
 
 /// A change of the metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -321,6 +323,9 @@ impl Command {
             | Self::Reassign { .. }
             | Self::CancelReassignment { .. } => NODES,
             Self::UnbindProducers { .. } => OWNERS,
+            Self::Accounts(change) | Self::AuditedAccounts { change, .. } if has_transactional_id(change) => {
+                TRANSACTIONS
+            }
             Self::Accounts(change) if creates_reusable_ticket(change) => OWNERS,
             Self::Accounts(change) if matches!(**change, AccountChange::Import(_)) => OWNERS,
             Self::Accounts(_) => ACCOUNTS,
@@ -330,6 +335,21 @@ impl Command {
             | Self::AcceptLoss { .. }
             | Self::RecoverFrom { .. } => EVIDENCE,
         }
+    }
+}
+
+fn has_transactional_id(change: &AccountChange) -> bool {
+    let in_acl = |acl: &Acl| acl.resource_type == ResourceType::TransactionalId;
+    let in_token = |token: &Token| token.scope.as_ref().is_some_and(|scope| !scope.transactional_ids.is_empty());
+    match change {
+        AccountChange::AlterAcls { add, remove } => add.iter().chain(remove).any(in_acl),
+        AccountChange::CreateToken(token) => in_token(token),
+        AccountChange::Import(part) => part.entries.iter().any(|entry| match entry {
+            AccountEntry::Acl(acl) => in_acl(acl),
+            AccountEntry::Token(token) => in_token(token),
+            AccountEntry::User(_) | AccountEntry::Quota(..) => false,
+        }),
+        _ => false,
     }
 }
 

@@ -170,3 +170,43 @@ fn commands_of_histories_keep_their_bytes() {
         assert_eq!(command.cluster_version(), OWNERS);
     }
 }
+
+/// A node of version 6 could not read an ACL for a transactional id, and would drop the ids of a scope.
+#[test]
+fn rights_on_transactional_ids_need_version_7() {
+    use crate::security::{ImportPart, NamePattern, Rate, Scope};
+
+    let json = r#"{"principal":"User:a","resource_type":"transactional_id","pattern_type":"literal","name":"n",
+        "operation":"write","permission":"allow"}"#;
+    let acl: Acl = serde_json::from_str(json).unwrap();
+    let scope = Scope { transactional_ids: vec![NamePattern::Name("n".to_owned())], ..Scope::default() };
+    let token = Token {
+        hash: [0; 32],
+        kind: TokenKind::Token,
+        principal: Principal::ADMIN,
+        groups: Vec::new(),
+        name: None,
+        parent: None,
+        password: None,
+        created_at: Timestamp::from_millis(0),
+        expires_at: None,
+        scope: Some(scope),
+        rate: Rate::default(),
+        can_mint: false,
+    };
+    let event = serde_json::json!({"id": Uuid::nil(), "kind": "token", "owner": "User:a", "json": "{}"});
+    let event: AuditEvent = serde_json::from_value(event).unwrap();
+    let import = |entry| ImportPart { export_id: Uuid::nil(), first: 0, is_last: true, entries: vec![entry] };
+
+    for change in [
+        AccountChange::AlterAcls { add: vec![acl.clone()], remove: Vec::new() },
+        AccountChange::AlterAcls { add: Vec::new(), remove: vec![acl.clone()] },
+        AccountChange::CreateToken(token.clone()),
+        AccountChange::Import(import(AccountEntry::Acl(acl))),
+        AccountChange::Import(import(AccountEntry::Token(token))),
+    ] {
+        let change = Box::new(change);
+        assert_eq!(Command::Accounts(change.clone()).cluster_version(), TRANSACTIONS);
+        assert_eq!(Command::AuditedAccounts { change, event: event.clone() }.cluster_version(), TRANSACTIONS);
+    }
+}

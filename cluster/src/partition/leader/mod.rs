@@ -7,12 +7,14 @@
 //!                └─ held <─┘ if earlier records of the producer are missing
 //! ```
 
+mod transactions;
+
 use std::collections::VecDeque;
 
 use tidegate_storage::PartitionLog;
 use tidegate_storage::producer_state::{PlannedState, SharedIdempotencyKeys};
 use tidegate_types::topic_config::Durability;
-use tidegate_types::{LeaderEpoch, NodeId, Offset, Timestamp, TopicConfig};
+use tidegate_types::{LeaderEpoch, NodeId, Offset, RecordBatch, Timestamp, TopicConfig};
 use tokio::time::Instant;
 
 use super::pending_acks::PendingAcks;
@@ -20,7 +22,7 @@ use super::replication::high_watermark::{HighWatermark, PartitionOffsets};
 use super::replication::in_sync::{Proposal, Review};
 use super::role::{Assignment, ReplicaProgress, RoleChange};
 use super::write_batch::WriteBatch;
-use crate::append::{Acks, Append, AppendReceipt, AppendReply, DuplicateStatus, Payload};
+use crate::append::{Acks, Append, AppendReceipt, AppendReply, DuplicateStatus, Marker, Payload};
 use crate::error::Error;
 use crate::idempotence::{Decision, ReorderBuffer, decide};
 use crate::metadata::image::BoundEpochs;
@@ -176,6 +178,15 @@ impl Leader {
         state: &mut PlannedState<'_>,
         context: LeaderContext<'_>,
     ) {
+        if let Some(Payload::Marker(marker)) = append.payload {
+            return match self.write_marker(marker, write, state, context) {
+                // An empty log has no offset that the high watermark could pass.
+                Ok(receipt) if write.end() == Offset::ZERO => append.reply.send(Ok(receipt)),
+                Ok(receipt) => self.acknowledge(append.reply, receipt, write),
+                Err(error) => append.reply.send(Err(error)),
+            };
+        }
+
         let required_offset = append.payload.as_ref().and_then(Payload::required_offset);
         if let Some(expected) = required_offset.filter(|expected| *expected != write.end()) {
             return append.reply.send(Err(Error::OffsetMismatch { expected, end: write.end() }));
@@ -190,7 +201,11 @@ impl Leader {
             Decision::Write if append.known_partitions.is_some_and(|known| known < context.partition_count) => {
                 return append.reply.send(Err(Error::PartitionsAdded));
             }
-            Decision::Write => return self.write(append, None, write, state, context),
+            // After the search for duplicates: the first copy of a request has made its own condition false.
+            Decision::Write => match transactions::check(&append, state, write.end()) {
+                Ok(()) => return self.write(append, None, write, state, context),
+                Err(error) => return append.reply.send(Err(error)),
+            },
             Decision::Resume { first, written } => {
                 return self.write(append, Some((first, written)), write, state, context);
             }
@@ -218,6 +233,37 @@ impl Leader {
         self.acknowledge(append.reply, receipt, write);
     }
 
+    /// Adds a marker to the write, if the log needs it. The receipt names the last offset of the log in either case,
+    /// because an earlier copy of the marker may not be acknowledged yet.
+    fn write_marker(
+        &self,
+        marker: Marker,
+        write: &mut WriteBatch,
+        state: &mut PlannedState<'_>,
+        context: LeaderContext<'_>,
+    ) -> Result<AppendReceipt, Error> {
+        if let Some((in_sync, needed)) = self.high_watermark.shortage() {
+            return Err(Error::NotEnoughReplicas { in_sync, needed });
+        }
+
+        let offset = write.end();
+        if let Some(batch) = transactions::marker_batch(marker, state) {
+            let bytes = batch.len();
+            write.push(Payload::Batches(vec![batch]), bytes, &self.queue)?;
+            state.write_marker(marker.written_as(), marker.outcome);
+        }
+
+        let last_offset = write.end().saturating_sub(1);
+        Ok(AppendReceipt {
+            base_offset: last_offset,
+            last_offset,
+            append_time: None,
+            durability: context.config.durability,
+            origin: if write.end() > offset { DuplicateStatus::Written } else { DuplicateStatus::Forgotten },
+            key_window_ms: None,
+        })
+    }
+
     /// Adds an append to the write. Of a request that a crash has cut short, `resumed` has the first offset and the
     /// number of batches that are in the log.
     fn write(
@@ -229,6 +275,7 @@ impl Leader {
         context: LeaderContext<'_>,
     ) {
         let key_window_ms = self.key_window_ms(&append);
+        let transaction_time = append.transactional_batch().map(RecordBatch::max_timestamp);
         let Append { stamps, payload: Some(mut payload), bytes, reply, .. } = append else {
             return append.reply.send_not_found();
         };
@@ -247,8 +294,14 @@ impl Leader {
         if let Err(error) = write.push(payload, bytes, &self.queue) {
             return reply.send(Err(error));
         }
+        if transaction_time.is_none() {
+            state.write_plain(write.end());
+        }
         for (stamp, records) in &stamps[written..] {
-            state.write(*stamp, *records, offset);
+            match transaction_time {
+                Some(time) => state.write_transactional(*stamp, *records, offset, time),
+                None => state.write(*stamp, *records, offset),
+            }
             offset = offset.checked_add(u64::from(*records)).unwrap_or(Offset::MAX);
         }
         let receipt = AppendReceipt {

@@ -269,6 +269,10 @@ impl Follower {
             return self.begin_again(log_start).await.map(|()| true);
         }
 
+        if has_gaps && self.go_back_for_gap(batches.clone()).await? {
+            return Ok(true);
+        }
+
         if bytes > 0 {
             self.check_last_epoch(&batches, high_watermark).await?;
             let batches = if has_gaps { self.with_epoch_ends(batches, log_end).await? } else { batches };
@@ -282,6 +286,11 @@ impl Follower {
         let pause = self.partition().map(|partition| partition.context.links.throttle(partition.id(), bytes))?;
         pause.await;
         Ok(has_gaps)
+    }
+
+    /// Removes the open transactions if compaction may have removed one of their markers. Returns whether it has.
+    async fn go_back_for_gap(&self, batches: Vec<SequencedBatch>) -> Result<bool, FollowError> {
+        self.with_log(None, move |log| log.go_back_for_gap(&batches)).await
     }
 
     /// Removes all records, so that the log is copied anew.

@@ -111,6 +111,8 @@ mod tests {
             let now = Instant::now();
             let offsets = PartitionOffsets {
                 high_watermark,
+                last_stable: high_watermark,
+                records_end: high_watermark,
                 log_end,
                 synced_end: log_end,
                 role,

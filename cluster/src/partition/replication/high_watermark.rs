@@ -1,13 +1,14 @@
 //! The high watermark: the offset below which records can be read and are acknowledged.
 //!
 //! ```text
-//!   log_start ≤ high_watermark ≤ log_end
+//!   log_start ≤ last_stable ≤ high_watermark ≤ log_end
 //! ```
 //!
 //! The high watermark is the smallest end of the logs of all in-sync replicas. With `durability=fsync` the synced end
 //! of a log counts, with `durability=replicated` its end. It does not move while fewer replicas than
 //! `min.insync.replicas` are in sync.
 
+use tidegate_storage::{LogReader, StableEnds};
 use tidegate_types::topic_config::Durability;
 use tidegate_types::{LeaderEpoch, NodeId, Offset};
 use tokio::time::Instant;
@@ -21,6 +22,10 @@ use crate::peer::replication::LogEnds;
 pub(crate) struct PartitionOffsets {
     /// Records below this offset can be read.
     pub(crate) high_watermark: Offset,
+    /// Each transaction with records below this offset has its marker below the high watermark.
+    pub(crate) last_stable: Offset,
+    /// From this offset up to `last_stable`, the log has only markers and aborted records.
+    pub(crate) records_end: Offset,
     /// The offset of the next record.
     pub(crate) log_end: Offset,
     /// Records below this offset are on the disk.
@@ -42,6 +47,12 @@ pub(crate) struct PartitionOffsets {
 }
 
 impl PartitionOffsets {
+    /// Sets `last_stable` and `records_end`, which [`HighWatermark`] does not know.
+    pub(crate) fn with_stable_ends(self, log: &LogReader) -> Self {
+        let StableEnds { last_stable, records_end } = log.stable_ends(self.high_watermark);
+        Self { last_stable, records_end, ..self }
+    }
+
     /// Whether the role is in effect. A new leader first waits for its followers, until all records can be read that an
     /// earlier leader has acknowledged. If it has too few of them, it serves the records below the high watermark that
     /// it knows.
@@ -97,6 +108,8 @@ impl HighWatermark {
         let role_start = log_end;
         let offsets = PartitionOffsets {
             high_watermark: log_start,
+            last_stable: log_start,
+            records_end: log_start,
             log_end,
             synced_end: log_end,
             role,

@@ -12,7 +12,7 @@ use crate::partition::role::{FollowerReport, OnlineNode, ReplicaProgress, RoleCh
 use crate::partition::{Partition, PartitionOffsets};
 use crate::peer::body::BodyPart;
 use crate::peer::replication::{FETCH_BYTES_MAX, KnownOffsets, LogEnds, ReplicaCall, ReplicaResponse, Trouble};
-use crate::stored::{FileRanges, find};
+use crate::stored::{FileRanges, ReadRange, find};
 
 /// How long a fetch waits for records when there are only new offsets to tell.
 const OFFSETS_DELAY: Duration = Duration::from_millis(50);
@@ -165,14 +165,15 @@ impl Partition {
             return Ok(self.verify(from, FETCH_BYTES_MAX).await?.map(|(bytes, next)| (BodyPart::Bytes(bytes), next)));
         }
         if from >= end || self.reader.bytes_from(from) < FILE_BYTES_MIN {
-            return Ok(find(&self.reader, from, end, FETCH_BYTES_MAX)
+            return Ok(find(&self.reader, ReadRange::uncommitted(from, end, FETCH_BYTES_MAX))
                 .await?
                 .map(|(bytes, next)| (BodyPart::Bytes(bytes), next)));
         }
 
         // Files are read later, while they are sent. A truncation may shorten them before, but never puts other batches
         // into them.
-        let Some((ranges, next)) = find::<FileRanges>(&self.reader, from, end, FETCH_BYTES_MAX).await? else {
+        let range = ReadRange::uncommitted(from, end, FETCH_BYTES_MAX);
+        let Some((ranges, next)) = find::<FileRanges>(&self.reader, range).await? else {
             return Ok(None);
         };
         // A read that fails while the response is sent would end the calls of all partitions.

@@ -10,12 +10,13 @@ use tidegate_cli::syntax::time;
 use tidegate_cli::terminal::numbers::{count, records};
 use tidegate_cli::terminal::output::Output;
 use tidegate_cli::terminal::screen::visible;
+use tidegate_storage::AbortedTransaction;
 use tidegate_storage::inspect::{self, DumpEntry, Finding};
 use tidegate_storage::io::{Io, RealIo};
 use tidegate_storage::journal::Entry;
-use tidegate_types::{Record, StoredBatch};
+use tidegate_types::{Outcome, Record, StoredBatch};
 
-use super::findings::{failure, refuse_damage, segments, sentence};
+use super::findings::{failure, refuse_damage, segments, sentence, transaction_json, transaction_name};
 
 pub(super) fn run(path: &Path, with_records: bool, with_indexes: bool, output: &Output) -> Result<(), Failure> {
     let is_file = path.extension().is_some_and(|e| e == "log");
@@ -74,7 +75,7 @@ impl From<tidegate_types::BatchError> for DumpEnd {
 impl Dump<'_> {
     fn segment(&mut self, file: &Path, with_indexes: bool) -> Result<(), Failure> {
         self.file(file)?;
-        let indexes = ["index", "timeindex"].map(|suffix| file.with_extension(suffix));
+        let indexes = ["index", "timeindex", "txnindex"].map(|suffix| file.with_extension(suffix));
         indexes
             .iter()
             .filter(|index| with_indexes && RealIo.length(index).is_ok())
@@ -167,6 +168,11 @@ fn shown_line(shown: &DumpEntry) -> String {
                 "  offsets {base} up to {end}, {bytes} bytes, newest {newest}{written}, crc of its indexes {index_crc:#010x} {time_index_crc:#010x}\n"
             )
         }
+        DumpEntry::Aborted(AbortedTransaction { producer_id, first_offset, marker_offset, last_stable }) => format!(
+            "  producer {producer_id}: aborted from offset {first_offset} to {marker_offset}, \
+             then stable up to {last_stable}\n"
+        ),
+        DumpEntry::Open(open) => format!("  {} is open\n", transaction_name(open)),
         DumpEntry::Epoch { epoch, start } => format!("  epoch {epoch} from offset {start} on\n"),
         DumpEntry::Producer { producer_id, epoch, last_sequence, last_offset } => {
             format!("  producer {producer_id}, epoch {epoch}: sequence {last_sequence} at offset {last_offset}\n")
@@ -203,6 +209,11 @@ fn shown_json(file: &Path, shown: &DumpEntry) -> Value {
             "kind": "segment", "base_offset": base, "end_offset": end, "bytes": bytes, "max_timestamp": max_timestamp,
             "index_crc": index_crc, "time_index_crc": time_index_crc, "last_arrival": last_arrival,
         }),
+        DumpEntry::Aborted(AbortedTransaction { producer_id, first_offset, marker_offset, last_stable }) => json!({
+            "kind": "aborted-transaction", "producer_id": producer_id, "first_offset": first_offset,
+            "marker_offset": marker_offset, "last_stable_offset": last_stable,
+        }),
+        DumpEntry::Open(open) => transaction_json(open),
         DumpEntry::Epoch { epoch, start } => {
             json!({"kind": "leader-epoch", "leader_epoch": epoch, "start_offset": start})
         }
@@ -235,8 +246,15 @@ fn partition_of(file: &Path) -> Option<u32> {
 
 fn batch_line(position: u64, batch: &StoredBatch) -> String {
     let h = &batch.header;
-    let kind = if h.is_control() { " control" } else { "" };
+    let kind = match batch.outcome() {
+        Some(Outcome::Commit) => ", commit",
+        Some(Outcome::Abort) => ", abort",
+        None if h.is_control() => " control",
+        None if h.is_transactional() => ", transactional",
+        None => "",
+    };
     let producer = match h.producer() {
+        None if h.is_marker() => format!(", producer {} epoch {}", h.producer_id, h.producer_epoch),
         None => String::new(),
         Some(stamp) if stamp.is_idempotency_key() => format!(", key {:#018x}", stamp.id),
         Some(stamp) => format!(", producer {} epoch {} from sequence {}", stamp.id, stamp.epoch, stamp.sequence),
@@ -256,12 +274,17 @@ fn batch_line(position: u64, batch: &StoredBatch) -> String {
 
 fn batch_json(file: &Path, position: u64, batch: &StoredBatch) -> Value {
     let h = &batch.header;
-    json!({
+    let mut object = json!({
         "kind": "batch", "file": file.display().to_string(), "position": position, "base_offset": h.first_offset().get(),
         "last_offset": h.last_offset().get(), "record_count": h.record_count, "bytes": batch.bytes().len(), "codec": h.codec().name(),
         "leader_epoch": h.leader_epoch, "max_timestamp": h.max_timestamp, "crc": h.crc, "control": h.is_control(), "producer_id": h.producer_id,
         "producer_epoch": h.producer_epoch, "base_sequence": h.base_sequence,
-    })
+    });
+    if h.is_transactional() {
+        object["transactional"] = true.into();
+        object["marker"] = json!(batch.outcome());
+    }
+    object
 }
 
 /// Formats bytes: text, shortened if long, or otherwise their number.

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 use tidegate_cli::Failure;
+use tidegate_storage::OpenTransaction;
 use tidegate_storage::inspect::{self, Finding};
 use tidegate_storage::io::RealIo;
 
@@ -52,4 +53,14 @@ pub(super) fn refuse_damage(findings: &[Finding]) -> Result<(), Failure> {
 
 pub(super) fn sentence(finding: &Finding) -> String {
     format!("{} at byte {}: {}", finding.path.display(), finding.position, finding.reason)
+}
+
+pub(super) fn transaction_json(OpenTransaction { producer, first_offset, .. }: &OpenTransaction) -> Value {
+    json!({
+        "kind": "open-transaction", "producer_id": producer.id, "epoch": producer.epoch, "first_offset": first_offset,
+    })
+}
+
+pub(super) fn transaction_name(OpenTransaction { producer, first_offset, .. }: &OpenTransaction) -> String {
+    format!("the transaction of producer {} epoch {} from offset {first_offset} on", producer.id, producer.epoch)
 }

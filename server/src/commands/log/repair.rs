@@ -13,7 +13,7 @@ use tidegate_storage::io::RealIo;
 use tidegate_types::Clock;
 use tidegate_types::time::SystemClock;
 
-use super::findings::{failure, name, refuse_damage};
+use super::findings::{failure, name, refuse_damage, transaction_json, transaction_name};
 
 /// A plan and its result.
 struct PlanResult<'a> {
@@ -87,6 +87,7 @@ fn entry(PlanResult { plan, aside, is_done }: &PlanResult<'_>) -> Value {
     json!({
         "name": name(&plan.directory), "actions": plan.actions.iter().map(action).collect::<Vec<_>>(), "lost": lost, "bytes_aside": plan.aside_bytes,
         "aside": aside.as_ref().map(|aside| aside.display().to_string()), "left": plan.left, "applied": is_done,
+        "unfinished_transactions": plan.unfinished.iter().map(transaction_json).collect::<Vec<_>>(),
     })
 }
 
@@ -103,6 +104,9 @@ fn text(PlanResult { plan, aside, is_done }: &PlanResult<'_>) -> String {
             (bytes, false) => format!("would be lost{known}; {} bytes would be removed from the log", count(bytes)),
         };
         text.push_str(&format!("  offsets from {} {last} {gone}\n", lost.first));
+    }
+    for name in plan.unfinished.iter().map(transaction_name) {
+        text.push_str(&format!("  {name} is left without a marker: the node may abort it here, even after a commit\n"));
     }
     if let Some(aside) = aside {
         text.push_str(&format!("  the removed data is in {}\n", aside.display()));

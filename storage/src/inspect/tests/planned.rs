@@ -12,6 +12,7 @@ use crate::segment::manifest::{IndexChecksums, ManifestEntry};
 /// A segment with one byte for each record.
 fn segment(base: u64, end: u64) -> SegmentCheck {
     SegmentCheck {
+        open: Vec::new(),
         base: at(base),
         path: log_file(base),
         length: end - base,

@@ -30,6 +30,7 @@ mod replicate;
 mod retention;
 mod starts;
 mod times;
+mod transactions;
 mod trim;
 
 static LIMITS: LazyLock<Limits> = LazyLock::new(Limits::default);

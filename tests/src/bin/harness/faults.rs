@@ -6,14 +6,19 @@
 //!
 //! `records` takes `MINUTES`, `SEED`, `EVENTS` (names with commas between them; by default all), `NODES`, and `ROUNDS`
 //! to end earlier. With `ACCOUNTS=1` the cluster needs credentials. With `KEEP=1` it also keeps the history and the
-//! logs of a run without anomalies.
+//! logs of a run without anomalies. `HOLD` is the usual duration of a fault in seconds.
+//!
+//! Two more runs must be named. `transactions` has the settings of `records`. `bank` takes `DATA` (the path of
+//! `flights.csv.zip`; by default the sample), `WORKER_KILLS`, `NODE_KILLS` and `SEED`.
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use serde_json::{Value, json};
+use tidegate_tests::campaigns::bank;
 use tidegate_tests::campaigns::failover::{self, Account, Fault, load};
 use tidegate_tests::campaigns::histories::{self, Event, Plan};
+use tidegate_tests::flights;
 use tidegate_tests::nodes::Nodes;
 use tidegate_tests::usage::{cpu_seconds, resident_mib};
 
@@ -43,7 +48,16 @@ pub(crate) fn run(mut runs: Vec<String>) -> anyhow::Result<()> {
                 continue;
             }
             "records" => {
-                records()?;
+                println!("{}\n", histories::run(&plan(&Event::ALL)?)?);
+                continue;
+            }
+            "transactions" => {
+                let plan = plan(&[&Event::ALL[..], &Event::OF_TRANSACTIONS].concat())?;
+                println!("{}\n", histories::transactions::run(&plan)?);
+                continue;
+            }
+            "bank" => {
+                run_bank()?;
                 continue;
             }
             other => bail!("there is no run '{other}'"),
@@ -58,31 +72,44 @@ pub(crate) fn run(mut runs: Vec<String>) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Lets all events happen again and again, and checks each record.
-fn records() -> anyhow::Result<()> {
+fn seed() -> anyhow::Result<u64> {
+    setting("SEED", u64::try_from(std::time::UNIX_EPOCH.elapsed()?.as_micros())?)
+}
+
+fn run_bank() -> anyhow::Result<()> {
+    let data = setting("DATA", String::new())?;
+    let flights = if data.is_empty() { flights::sample() } else { flights::all(data.as_ref()) }?;
+    let plan = bank::Plan {
+        worker_kills: setting("WORKER_KILLS", 100)?,
+        node_kills: setting("NODE_KILLS", 20)?,
+        seed: seed()?,
+    };
+    println!("SEED={}", plan.seed);
+    println!("{}\n", bank::run(plan, &flights)?);
+    Ok(())
+}
+
+/// The plan of a run in which these events, or the named ones of them, happen again and again.
+fn plan(all: &[Event]) -> anyhow::Result<Plan> {
     let names = std::env::var("EVENTS").unwrap_or_default();
     let named = |name: &str| {
-        let event =
-            Event::ALL.into_iter().find(|event| format!("{event:?}").eq_ignore_ascii_case(&name.replace('-', "")));
-        event.with_context(|| format!("there is no event '{name}', only {:?}", Event::ALL))
+        let event = all.iter().copied().find(|event| format!("{event:?}").eq_ignore_ascii_case(&name.replace('-', "")));
+        event.with_context(|| format!("there is no event '{name}', only {all:?}"))
     };
-    let events = if names.is_empty() {
-        Event::ALL.to_vec()
-    } else {
-        names.split(',').map(named).collect::<anyhow::Result<_>>()?
-    };
+    let events =
+        if names.is_empty() { all.to_vec() } else { names.split(',').map(named).collect::<anyhow::Result<_>>()? };
     let plan = Plan {
         rounds: setting("ROUNDS", usize::MAX)?,
         duration: Duration::from_secs(60 * setting("MINUTES", 60_u64)?),
-        seed: setting("SEED", u64::try_from(std::time::UNIX_EPOCH.elapsed()?.as_micros())?)?,
+        seed: seed()?,
+        hold: Duration::from_secs(setting("HOLD", 15)?),
         nodes: setting("NODES", 3)?,
         has_accounts: setting("ACCOUNTS", 0_u8)? > 0,
         keeps_files: setting("KEEP", 0_u8)? > 0,
-        ..Plan::once(&events)
+        events,
     };
     println!("SEED={}; a fault that the cluster need not overcome usually lasts {:?}", plan.seed, plan.hold);
-    println!("{}\n", histories::run(&plan)?);
-    Ok(())
+    Ok(plan)
 }
 
 /// Creates many topics with three replicas, and kills the controller three times.

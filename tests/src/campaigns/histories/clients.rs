@@ -12,12 +12,12 @@ use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 
 use super::check::{History, Outcome, Write};
+use super::events::{Load, TOPIC};
 use crate::http::{Answer, Request, read_answer};
 use crate::live::{Socket, Stream};
 use crate::nodes::Addresses;
 use crate::proxy::Random;
 
-pub(super) const TOPIC: &str = "history";
 pub(super) const PARTITIONS: usize = 3;
 pub(super) const PRODUCER: &str = "producer";
 pub(super) const WRITERS: [&str; 3] = ["with keys", "once", PRODUCER];
@@ -29,6 +29,13 @@ const FRAMES: u64 = 3_000;
 /// The time after which a client gives up on a node.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
+/// A node that is away.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) struct Outage {
+    pub(super) node: u8,
+    pub(super) since: Instant,
+}
+
 /// What the clients share.
 #[derive(Debug)]
 pub(super) struct Clients {
@@ -39,10 +46,25 @@ pub(super) struct Clients {
     acknowledged: Mutex<[Vec<Instant>; PARTITIONS]>,
     /// The node that the writers with keys do not call, so that their pauses are those of the cluster.
     pub(super) avoided: AtomicU8,
+    pub(super) outage: Mutex<Option<Outage>>,
     pub(super) is_writing: AtomicBool,
     pub(super) is_reading: AtomicBool,
     /// How often each reader has joined, or has got records on a new connection.
     starts: Mutex<BTreeMap<&'static str, u64>>,
+}
+
+impl Load for Clients {
+    fn avoid(&self, node: u8) {
+        self.avoided.store(node, Ordering::Relaxed);
+    }
+
+    fn set_outage(&self, away: Option<u8>) {
+        *self.outage.lock() = away.map(|node| Outage { node, since: Instant::now() });
+    }
+
+    fn has_progress(&self, since: Instant) -> bool {
+        self.acknowledged().iter().all(|times| times.iter().rev().nth(4).is_some_and(|time| *time > since))
+    }
 }
 
 impl Clients {
@@ -54,6 +76,7 @@ impl Clients {
             history,
             acknowledged,
             avoided,
+            outage: Mutex::default(),
             is_writing: true.into(),
             is_reading: true.into(),
             starts,
@@ -301,10 +324,4 @@ impl Clients {
 
 fn offset_of(answer: &Answer) -> Option<u64> {
     (answer.status == 200).then(|| answer.json()["results"][0]["offset"].as_u64())?
-}
-
-/// The time of day in UTC, as the nodes log it.
-pub(super) fn time_of_day() -> String {
-    let ms = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
-    format!("{:02}:{:02}:{:02}.{:03}", ms / 3_600_000 % 24, ms / 60_000 % 60, ms / 1_000 % 60, ms % 1_000)
 }

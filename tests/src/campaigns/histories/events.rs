@@ -1,8 +1,8 @@
 //! The faults: how each begins, how long it lasts, and how it ends.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -10,11 +10,27 @@ use anyhow::{Context, ensure};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use super::clients::{Clients, TOPIC, time_of_day};
-use super::witness::{TABLE, Witness};
+use crate::clock::WallClock;
 use crate::disk::{self, ChangedSyncs, Disk, Held};
 use crate::nodes::{Network, Nodes};
 use crate::proxy::Random;
+
+/// The topic with three partitions that the events move and configure.
+pub(super) const TOPIC: &str = "history";
+/// A compacted topic with a replica on each node.
+pub(super) const TABLE: &str = "table";
+/// The topic of [`Event::TopicAgain`].
+pub(super) const BRIEF: &str = "brief";
+
+/// The clients that work during the events.
+pub(super) trait Load {
+    /// Names the node of the current fault.
+    fn avoid(&self, node: u8);
+    /// Notes that a node is away from now on, or that it is about to return.
+    fn set_outage(&self, _away: Option<u8>) {}
+    /// Whether each partition of [`TOPIC`] has acknowledged records since then.
+    fn has_progress(&self, since: Instant) -> bool;
+}
 
 /// What happens to one node, or to the cluster. Clients reach all running nodes during each cut.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -69,6 +85,10 @@ pub enum Event {
     ExchangedAddresses,
     /// A second fault begins during a first one. The seed chooses both.
     Combined,
+    /// A topic is deleted, and created again.
+    TopicAgain,
+    /// The node's wall clock jumps a quarter of an hour ahead, then as far behind, and then to the true time.
+    ClockJump,
 }
 
 use Event::*;
@@ -80,6 +100,8 @@ impl Event {
         SlowDisk, Move, RollingRestart, KillAll, PowerCut, PowerCutOneDown, Restore, RestoreAll, WrongByte, FullDisk,
         SlowSyncs, LongAbsence, ExchangedAddresses, Combined,
     ];
+    /// The campaign of transactions adds these to [`Self::ALL`].
+    pub const OF_TRANSACTIONS: [Self; 2] = [TopicAgain, ClockJump];
     /// The faults of [`Self::Combined`]. Each first one goes with each second one, on any two nodes.
     const FIRST: [Self; 8] = [Move, Move, Latency, CutOff, CutOutgoing, CutIncoming, Mute, CutLink];
     const SECOND: [Self; 7] = [Kill, Pause, Restart, CutOff, StalledDisk, KillAll, PowerCut];
@@ -99,13 +121,13 @@ impl Event {
 /// A cluster under load. The fields are dropped in their order: a disk takes writes again, the nodes end, the disks are
 /// unmounted.
 #[derive(Debug)]
-pub(super) struct Scene {
+pub(super) struct Scene<C> {
     pub(super) stall: Option<Held>,
     pub(super) nodes: Nodes,
     /// Empty if the nodes are not on images.
     pub(super) disks: Vec<Disk>,
-    pub(super) clients: Arc<Clients>,
-    pub(super) witness: Arc<Witness>,
+    pub(super) clients: Arc<C>,
+    pub(super) node_count: u8,
     pub(super) random: Random,
     /// The usual duration of the faults that the cluster need not overcome while they last.
     pub(super) hold: Duration,
@@ -116,15 +138,14 @@ pub(super) struct Scene {
     pub(super) moving: String,
 }
 
-impl Scene {
-    /// Lets an event happen, and waits until the cluster is healthy again.
-    pub(super) fn happen(&mut self, event: Event, victim: u8) -> anyhow::Result<()> {
-        self.begin(event, victim)?;
+impl<C: Load> Scene<C> {
+    /// Lets an event that has begun take its course, and waits until the cluster is healthy again.
+    pub(super) fn outlast(&mut self, event: Event, victim: u8) -> anyhow::Result<()> {
         match event {
             Kill | Pause | Restart | Wipe | CutOff | Mute | PowerCutOneDown => {
-                self.witness.set_outage(Some(victim));
+                self.clients.set_outage(Some(victim));
                 self.shows(victim, "fenced").and_then(|()| self.progress())?;
-                self.witness.set_outage(None);
+                self.clients.set_outage(None);
             }
             CutOutgoing | CutIncoming | CutLink | Latency => sleep(self.hold),
             StalledDisk => sleep(self.hold * 2),
@@ -132,7 +153,7 @@ impl Scene {
             LongAbsence => self.remove_a_key(self.next(victim))?,
             FullDisk => self.progress().map(|()| sleep(self.hold / 3)).and_then(|()| self.progress())?,
             SlowDisk | Move | RollingRestart | KillAll | PowerCut | Restore | RestoreAll | WrongByte | SlowSyncs
-            | Combined => {}
+            | Combined | TopicAgain | ClockJump => {}
         }
         self.end(event, victim)?;
         for node in self.nodes.take_ended()? {
@@ -149,11 +170,15 @@ impl Scene {
     }
 
     /// The node after this one. The first follows the last.
-    fn next(&self, node: u8) -> u8 {
-        node % self.clients.node_count + 1
+    pub(super) fn next(&self, node: u8) -> u8 {
+        node % self.node_count + 1
     }
 
-    fn begin(&mut self, event: Event, victim: u8) -> anyhow::Result<()> {
+    pub(super) fn any_node(&mut self) -> u8 {
+        u8::try_from(self.random.below(self.node_count.into())).unwrap_or(0) + 1
+    }
+
+    pub(super) fn begin(&mut self, event: Event, victim: u8) -> anyhow::Result<()> {
         self.note(&format!("{event:?} of node {victim} begins"));
         let all = self.nodes.ids();
         let others =
@@ -189,7 +214,7 @@ impl Scene {
                 self.reassign(|n| all.iter().copied().cycle().skip(n.into()).take(3).collect())
             }
             RollingRestart => [victim].into_iter().chain(others).try_for_each(|node| {
-                self.clients.avoided.store(node, Ordering::Relaxed);
+                self.clients.avoid(node);
                 self.begin(Restart, node).and_then(|()| self.nodes.start_all()).map(|_| ())
             }),
             KillAll => all
@@ -212,6 +237,8 @@ impl Scene {
                 pair.iter().try_for_each(|node| nodes.start(*node))
             }
             Combined => self.combine(victim),
+            TopicAgain => self.create_again(victim),
+            ClockJump => self.jump(victim),
         }
     }
 
@@ -230,7 +257,7 @@ impl Scene {
             StalledDisk | FullDisk => self.stall = None,
             Move => self.moved()?,
             SlowDisk | RollingRestart | KillAll | PowerCut | Restore | RestoreAll | WrongByte | SlowSyncs
-            | Combined => {}
+            | Combined | TopicAgain | ClockJump => {}
         }
         Ok(())
     }
@@ -240,7 +267,7 @@ impl Scene {
             Vec::from_iter(Event::SECOND.into_iter().filter(|event| !event.needs_images() || !self.disks.is_empty()));
         let first = Event::FIRST[self.random.within(0..Event::FIRST.len())];
         let second = seconds[self.random.within(0..seconds.len())];
-        let other = self.clients.any_node(&mut self.random);
+        let other = self.any_node();
         self.begin(first, victim)?;
         // A move of small partitions is over soon.
         sleep(self.random.duration(Duration::ZERO, if first == Move { Duration::from_millis(30) } else { self.hold }));
@@ -248,6 +275,38 @@ impl Scene {
         sleep(self.hold / 3);
         self.end(second, other)?;
         self.end(first, victim)
+    }
+
+    fn create_again(&self, node: u8) -> anyhow::Result<()> {
+        let topic = format!("/v1/topics/{BRIEF}");
+        self.must(node, "DELETE", &topic, &Value::Null)?;
+        self.must(node, "PUT", &topic, &json!({"partitions": 1})).map(drop)
+    }
+
+    /// Only this event runs a node with the false clock, because that clock slows the node down.
+    fn jump(&mut self, victim: u8) -> anyhow::Result<()> {
+        let clock = WallClock::new()?;
+        self.begin(Restart, victim)?;
+        self.nodes.start_in(victim, clock.environment())?;
+        self.nodes.healthy()?;
+        self.must(victim, "POST", "/v1/leader-elections", &json!({"kind": "preferred"}))?;
+
+        for minutes in [15, -15, 0] {
+            self.progress()?;
+            self.note(&format!("the clock is {minutes} minutes ahead"));
+            clock.set_ahead(minutes)?;
+            self.nodes.until("the node has the new time", || {
+                let target = format!("/v1/topics/{BRIEF}/records");
+                let record = json!({"records": [{"key": self.doomed_key(), "value": 1}]});
+                let answer = self.nodes.at.call(victim, "POST", &target, &record).ok()?.json();
+                let now = std::time::UNIX_EPOCH.elapsed().ok()?.as_secs().cast_signed();
+                let ahead = answer["results"][0]["timestamp"].as_i64()? / 1_000 - now;
+                (ahead.abs_diff(i64::from(minutes) * 60) < 60).then_some(())
+            })?;
+            sleep(self.hold / 3);
+        }
+        self.begin(Restart, victim)?;
+        self.end(Restart, victim)
     }
 
     fn go_back(&mut self, victim: u8, kills_all: bool) -> anyhow::Result<()> {
@@ -322,15 +381,20 @@ impl Scene {
     fn table(&self, node: u8) -> Option<BTreeMap<String, Value>> {
         let mut table = BTreeMap::new();
         let mut from = "at=earliest".to_owned();
+        let mut end = None;
         loop {
             let page = self.nodes.at.look(node, &format!("/v1/topics/{TABLE}/partitions/0/records?{from}"))?;
             for record in page["records"].as_array()? {
                 table.insert(record["key"].as_str()?.to_owned(), record["value"].clone());
             }
-            if page["caught_up"] == true {
+
+            // An open transaction can hide acknowledged records for a while.
+            end = end.or(page["high_watermark"].as_u64());
+            if page["caught_up"] == true && page["next_offset"].as_u64() >= end {
                 return Some(table);
             }
-            from = format!("offset={}", page["next_offset"]);
+            let next = format!("offset={}&max_wait_ms=500", page["next_offset"]);
+            from = Some(next).filter(|next| *next != from)?;
         }
     }
 
@@ -394,10 +458,17 @@ impl Scene {
     /// Waits until each partition has acknowledged some requests that were sent from now on.
     pub(super) fn progress(&self) -> anyhow::Result<()> {
         let now = Instant::now();
-        let has_progress = || {
-            self.clients.acknowledged().iter().all(|times| times.iter().rev().nth(4).is_some_and(|time| *time > now))
-        };
-        self.nodes.until("each partition takes records", || has_progress().then_some(()))
+        self.nodes.until("each partition takes records", || self.clients.has_progress(now).then_some(()))
+    }
+
+    /// Writes the steps and the nodes' logs to a new folder.
+    pub(super) fn keep(&self) -> anyhow::Result<PathBuf> {
+        let folder = tempfile::Builder::new().prefix("tidegate-history-").tempdir()?.keep();
+        std::fs::write(folder.join("events.log"), self.journal.join("\n") + "\n")?;
+        for node in self.nodes.ids() {
+            std::fs::write(folder.join(format!("node-{node}.log")), self.nodes.log(node))?;
+        }
+        Ok(folder)
     }
 
     /// Prints a step with its time.
@@ -406,4 +477,10 @@ impl Scene {
         eprintln!("{line}");
         self.journal.push(line);
     }
+}
+
+/// The time of day in UTC, as the nodes log it.
+pub(super) fn time_of_day() -> String {
+    let ms = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
+    format!("{:02}:{:02}:{:02}.{:03}", ms / 3_600_000 % 24, ms / 60_000 % 60, ms / 1_000 % 60, ms % 1_000)
 }

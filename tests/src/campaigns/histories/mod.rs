@@ -3,115 +3,64 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | `events` | the faults |
+//! | `plan`, `events` | the settings of a run; the faults |
 //! | `clients` | plain writers and readers |
 //! | `producer` | the client's producer behind bad networks |
 //! | `witness` | the age of answers |
 //! | `check` | the anomalies |
 //! | `account` | the tables |
+//! | [`transactions`] | the same faults with transactions, and their anomalies |
 
 mod account;
 mod check;
 mod clients;
 mod events;
+mod plan;
 mod producer;
+pub mod transactions;
 mod witness;
 
 use std::fs;
 use std::io::{BufWriter, Write as _};
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{anyhow, ensure};
 use serde_json::json;
 
 pub use self::account::Account;
 use self::account::Situation;
-use self::clients::{Clients, PARTITIONS, PRODUCER, READERS, TOPIC};
+use self::clients::{Clients, PARTITIONS, PRODUCER, READERS};
 pub use self::events::Event;
-use self::events::Scene;
+use self::events::TOPIC;
+pub use self::plan::Plan;
 use self::producer::Proxied;
-use self::witness::{TABLE, USER, Witness};
+use self::witness::{USER, Witness};
 use super::failover::load;
-use crate::disk::Disk;
 use crate::nodes::Nodes;
-use crate::proxy::Random;
 
-/// What a run does. Each round has each event once. The seed chooses their order and their nodes.
-#[derive(Debug, Clone)]
-pub struct Plan {
-    pub events: Vec<Event>,
-    pub rounds: usize,
-    /// No event begins after this time.
-    pub duration: Duration,
-    /// The usual duration of the faults that the cluster need not overcome. A follower may lag for two thirds of it.
-    pub hold: Duration,
-    pub seed: u64,
-    /// The number of nodes. All are voters.
-    pub nodes: u8,
-    /// Whether the cluster needs credentials.
-    pub has_accounts: bool,
-    /// Whether the history and the logs are also kept after a success.
-    pub keeps_files: bool,
-}
-
-impl Plan {
-    /// One round. Its `hold` leaves the nodes their default settings.
-    pub fn once(events: &[Event]) -> Self {
-        Self {
-            events: events.to_vec(),
-            rounds: 1,
-            duration: Duration::MAX,
-            hold: Duration::from_secs(15),
-            seed: 1,
-            nodes: 3,
-            has_accounts: false,
-            keeps_files: false,
-        }
-    }
-}
+type Scene = events::Scene<Clients>;
 
 /// # Errors
 /// The cluster or a client does not recover, or the history has anomalies. The error has the tables and the folder with
 /// the history.
 pub fn run(plan: &Plan) -> anyhow::Result<Account> {
     let mut nodes = Nodes::new(plan.nodes)?;
-    if plan.events.iter().any(|event| event.needs_links()) {
-        nodes = nodes.with_links()?;
-    }
-    nodes.set_all("replica.lag.time.max.ms", &(plan.hold * 2 / 3).as_millis().to_string());
-    nodes.set_all("log.cleaner.backoff.ms", "500").set_all("log.scan.backoff.ms", "1000");
-    let wants_images = plan.events.iter().any(|event| event.needs_images() || *event == Event::Combined);
-    let disks = wants_images.then(|| Disk::for_nodes(&mut nodes, plan.nodes)).flatten().unwrap_or_default();
-    let (events, skipped) = plan.events.iter().partition(|event| !event.needs_images() || !disks.is_empty());
     let mut proxied = Proxied::new(&mut nodes, plan.seed)?;
-    if plan.has_accounts { nodes.start_with_accounts() } else { nodes.start_all() }?;
-
-    let clients = Clients::new(nodes.at, plan.nodes);
-    let witness = Witness::start(&clients, plan.seed);
-    let mut scene = Scene {
-        stall: None,
-        nodes,
-        disks,
-        clients,
-        witness,
-        random: Random::new(plan.seed),
-        hold: plan.hold,
-        journal: Vec::new(),
-        events_done: 0,
-        moving: String::new(),
-    };
-    create_topics(&mut scene)?;
+    let mut scene = plan.start(nodes, |at| Clients::new(at, plan.nodes))?;
+    let witness = Witness::start(&scene.clients, plan.seed);
+    create_topics(&scene)?;
 
     let writers = scene.clients.start(plan.seed);
-    let mut account = Account { skipped, ..Account::default() };
+    let mut account = Account { skipped: plan.skipped(&scene), ..Account::default() };
     proxied.start(&scene.clients)?;
-    let suffered = suffer(&mut scene, plan, events, &mut account);
+    let suffered = suffer(&mut scene, plan, &mut account);
     scene.stall = None;
     scene.clients.is_writing.store(false, Ordering::Relaxed);
     writers.into_iter().for_each(|writer| _ = writer.join());
     let finished = finish(&scene, &proxied, &mut account);
+    account.checked_answers = witness.checked.load(Ordering::Relaxed);
     scene.clients.is_reading.store(false, Ordering::Relaxed);
     match suffered.and(finished) {
         Ok(()) if plan.keeps_files => {
@@ -130,27 +79,19 @@ pub fn run(plan: &Plan) -> anyhow::Result<Account> {
     Ok(account)
 }
 
-fn create_topics(scene: &mut Scene) -> anyhow::Result<()> {
-    let compacted = json!({"cleanup.policy": "compact", "delete.retention.ms": "3000", "segment.ms": "1000", "min.cleanable.dirty.ratio": "0"});
-    let table = json!({"partitions": 1, "replication_factor": scene.clients.node_count, "config": compacted});
-    scene.must(1, "PUT", &format!("/v1/topics/{TABLE}"), &table)?;
+fn create_topics(scene: &Scene) -> anyhow::Result<()> {
     scene.must(1, "PUT", &format!("/v1/topics/{TOPIC}"), &json!({"partitions": PARTITIONS}))?;
     scene.must(1, "PUT", USER, &json!({}))?;
 
     for node in scene.nodes.ids() {
         scene.nodes.shows(node, &format!("/v1/topics/{TOPIC}"), |_| true)?;
     }
-    scene.same_tables()
+    Ok(())
 }
 
-fn suffer(scene: &mut Scene, plan: &Plan, mut events: Vec<Event>, account: &mut Account) -> anyhow::Result<()> {
-    let begun = Instant::now();
-    for step in (0..events.len().saturating_mul(plan.rounds)).take_while(|_| begun.elapsed() < plan.duration) {
-        let index = step % events.len();
-        let chosen = scene.random.within(index..events.len());
-        events.swap(index, chosen);
-        let event = events[index];
-        let victim = scene.clients.any_node(&mut scene.random);
+fn suffer(scene: &mut Scene, plan: &Plan, account: &mut Account) -> anyhow::Result<()> {
+    for event in plan.schedule(scene) {
+        let victim = scene.any_node();
         scene.clients.avoided.store(victim, Ordering::Relaxed);
         let controller = scene.nodes.healthy()?;
         scene.must(controller, "POST", "/v1/leader-elections", &json!({"kind": "preferred"}))?;
@@ -159,7 +100,8 @@ fn suffer(scene: &mut Scene, plan: &Plan, mut events: Vec<Event>, account: &mut 
             [0, 1, 2].map(|partition| load::leader(scene.nodes.at, controller, TOPIC, partition).unwrap_or(0));
         scene.clients.acknowledged().iter_mut().for_each(|times| _ = times.drain(..times.len() - 1));
         scene.note(&format!("the controller is {controller}, and the leaders are {leaders:?}"));
-        scene.happen(event, victim)?;
+        scene.begin(event, victim)?;
+        scene.outlast(event, victim)?;
         let longest = |times: &Vec<Instant>| times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or_default();
         let pauses = scene.clients.acknowledged().each_ref().map(longest);
         for (pause, leader) in pauses.into_iter().zip(leaders) {
@@ -235,7 +177,6 @@ fn finish(scene: &Scene, proxied: &Proxied, account: &mut Account) -> anyhow::Re
     for node in scene.nodes.ids() {
         ensure!(!scene.nodes.log(node).contains("panicked"), "node {node} has had a panic");
     }
-    account.checked_answers = scene.witness.checked.load(Ordering::Relaxed);
     let count = account.anomalies.insert(account.history.anomalies(&logs)).len();
     account.network = proxied.counts()?;
     ensure!(count == 0, "the history has {count} anomalies");
@@ -266,16 +207,10 @@ fn check_replicas(scene: &Scene, logs: &[Vec<u64>]) -> anyhow::Result<()> {
 
 /// Writes the history, the steps and the nodes' logs to a new folder.
 fn keep(scene: &Scene, account: &Account) -> anyhow::Result<PathBuf> {
-    let folder = tempfile::Builder::new().prefix("tidegate-history-").tempdir()?.keep();
+    let folder = scene.keep()?;
     let mut file = BufWriter::new(fs::File::create(folder.join("history.jsonl"))?);
     account.history.operations().try_for_each(|operation| writeln!(file, "{operation}")).and_then(|()| file.flush())?;
     let anomalies = account.anomalies.iter().flatten().map(|(kind, details)| format!("{kind}: {details}\n"));
     fs::write(folder.join("anomalies.txt"), anomalies.collect::<String>())?;
-    fs::write(folder.join("events.log"), scene.journal.join("\n") + "\n")?;
-    scene
-        .nodes
-        .ids()
-        .into_iter()
-        .try_for_each(|node| fs::write(folder.join(format!("node-{node}.log")), scene.nodes.log(node)))?;
     Ok(folder)
 }

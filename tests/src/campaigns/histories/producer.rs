@@ -10,7 +10,8 @@ use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 
 use super::check::Outcome;
-use super::clients::{Clients, PARTITIONS, PAUSE, PRODUCER, TOPIC};
+use super::clients::{Clients, PARTITIONS, PAUSE, PRODUCER};
+use super::events::TOPIC;
 use crate::nodes::Nodes;
 use crate::proxy::{Faults, Proxy};
 
@@ -33,12 +34,9 @@ impl Proxied {
     /// Starts the proxies. The nodes advertise them from their next start on, so the producer learns no other address.
     pub(super) fn new(nodes: &mut Nodes, seed: u64) -> anyhow::Result<Self> {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-        let mut proxies = Vec::new();
-        for node in nodes.ids() {
-            let proxy = runtime.block_on(Proxy::start(nodes.at.client(node), seed.wrapping_add(node.into())))?;
-            proxy.set_faults(Faults { late_answers: 2, ..Faults::every(10, LATE) });
+        let proxies = runtime.block_on(nodes.proxies(Faults { late_answers: 2, ..Faults::every(10, LATE) }, seed))?;
+        for (node, proxy) in nodes.ids().into_iter().zip(&proxies) {
             nodes.set(node, "advertised.listeners", &format!("CLIENT://{}", proxy.address()));
-            proxies.push(proxy);
         }
         Ok(Self { producer: None, sending: None, proxies, runtime })
     }

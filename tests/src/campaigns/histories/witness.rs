@@ -9,12 +9,11 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use super::clients::{Clients, time_of_day};
+use super::clients::{Clients, Outage};
+use super::events::{TABLE, time_of_day};
 use crate::nodes::Addresses;
 use crate::proxy::Random;
 
-/// A compacted topic with a replica on each node.
-pub(super) const TABLE: &str = "table";
 pub(super) const USER: &str = "/v1/security/users/witness";
 const OFFSETS: &str = "/v1/groups/witness/offsets";
 /// The default of `broker.session.timeout.ms`. No answer may be older.
@@ -29,14 +28,6 @@ struct Facts {
     commits: BTreeMap<Instant, u64>,
     /// The headers `Authorization` of keys.
     revoked: BTreeMap<Instant, &'static str>,
-    outage: Option<Outage>,
-}
-
-/// A node that is away.
-#[derive(Debug, Clone, Copy, PartialEq)]
-struct Outage {
-    node: u8,
-    since: Instant,
 }
 
 /// The latest of the facts that an answer must include if it was asked for at `asked`.
@@ -65,11 +56,6 @@ impl Witness {
         let writer = Arc::clone(&witness);
         spawn(move || writer.change(&mut Random::new(seed)));
         witness
-    }
-
-    /// Notes that a node is away from now on, or that it is about to return.
-    pub(super) fn set_outage(&self, away: Option<u8>) {
-        self.facts.lock().outage = away.map(|node| Outage { node, since: Instant::now() });
     }
 
     fn change(&self, random: &mut Random) {
@@ -143,8 +129,8 @@ impl Witness {
             let accepted = revoked.map(|key| get(at.with(key), "/v1/security/whoami"));
             self.judge(node, accepted.map(|caller| caller.map(|caller| format!("a revoked key is {caller}"))));
 
-            let outage = self.facts.lock().outage.filter(|outage| outage.since.elapsed() > SESSION_TIMEOUT);
-            let cluster = get(at, "/v1/cluster").filter(|_| outage.is_some() && self.facts.lock().outage == outage);
+            let outage = self.clients.outage.lock().filter(|outage| outage.since.elapsed() > SESSION_TIMEOUT);
+            let cluster = get(at, "/v1/cluster").filter(|_| outage.is_some() && *self.clients.outage.lock() == outage);
             let is_wrong = cluster.zip(outage).map(|(cluster, Outage { node, .. })| {
                 cluster["health"]["status"] == "healthy" && cluster["nodes"][usize::from(node) - 1]["state"] == "online"
             });

@@ -15,7 +15,9 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use tidegate_cluster::error::RangeReason;
-use tidegate_cluster::{Error, FetchLimits, FetchRequest, Fetched, Gateway, OffsetReset, StartPosition, Topic, Work};
+use tidegate_cluster::{
+    Error, FetchLimits, FetchRequest, Fetched, Gateway, Isolation, OffsetReset, ReadBound, StartPosition, Topic, Work,
+};
 use tidegate_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -32,6 +34,7 @@ use crate::state::ApiState;
 
 const NEXT_OFFSET: HeaderName = HeaderName::from_static("next-offset");
 const HIGH_WATERMARK: HeaderName = HeaderName::from_static("high-watermark");
+const LAST_STABLE_OFFSET: HeaderName = HeaderName::from_static("last-stable-offset");
 const LOG_START_OFFSET: HeaderName = HeaderName::from_static("log-start-offset");
 const CAUGHT_UP: HeaderName = HeaderName::from_static("caught-up");
 const LEADER_EPOCH: HeaderName = HeaderName::from_static("leader-epoch");
@@ -60,9 +63,10 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
     responses(
         (status = 200, description = "The records, possibly none", body = FetchResponse, headers(
             ("Next-Offset" = u64, description = "The offset for the next request"),
-            ("High-Watermark" = u64, description = "The high watermark: records below it can be read"),
+            ("High-Watermark" = u64, description = "The high watermark: records below it are acknowledged"),
+            ("Last-Stable-Offset" = u64, description = "No transaction is open below this offset"),
             ("Log-Start-Offset" = u64, description = "The partition's earliest offset"),
-            ("Caught-Up" = bool, description = "Whether all acknowledged records are below `Next-Offset`"),
+            ("Caught-Up" = bool, description = "Whether all readable records are below `Next-Offset`"),
             ("Leader-Epoch" = i32, description = "The partition's leader epoch"),
             ("Preferred-Replica" = u64, description = "The id of a node in `rack` that has an in-sync replica. Absent if there is none"),
             ("ETag" = String, description = "Identifies this page. Absent if the page can still change"),
@@ -149,9 +153,10 @@ async fn fetch_value(
         position: StartPosition::Offset(path.offset),
         reset: OffsetReset::Error,
         limits: FetchLimits { max_bytes: 1, min_bytes: 0, max_wait: Duration::ZERO, max_offsets: None },
+        isolation: Isolation::Committed,
     };
     let fetched = gateway.fetch(&topic, path.partition, one_batch).await?;
-    let Fetched { batches, log_start: earliest, high_watermark: latest, is_end_known, leader_epoch, .. } = fetched;
+    let Fetched { batches, log_start: earliest, last_stable: latest, is_end_known, leader_epoch, .. } = fetched;
     let Some(offset) = Offset::new(path.offset).filter(|offset| *offset < latest) else {
         let future = Error::OffsetOutOfRange { requested: path.offset, earliest, latest, reason: RangeReason::Future };
         return Err(if is_end_known { future } else { Error::LeaderUnavailable }.into());
@@ -180,16 +185,18 @@ async fn fetch_value(
 /// Fetch stored batches
 ///
 /// Returns whole record batches (version 2), one after the other, as they are stored on disk. The first batch can begin
-/// below the requested offset.
+/// below the requested offset. Batches of aborted transactions are left out, so `Next-Offset` can be beyond the last
+/// batch. Control batches are the markers of transactions, and a reader skips them.
 #[utoipa::path(
     get, path = "/v1/topics/{topic}/partitions/{partition}/batches", operation_id = "fetchBatches", tag = "records",
     params(PartitionPath, FetchBatchesQuery),
     responses(
         (status = 200, description = "The batches, possibly none", body = RawBytes, content_type = "application/vnd.tidegate.batches", headers(
             ("Next-Offset" = u64, description = "The offset for the next request"),
-            ("High-Watermark" = u64, description = "The high watermark: records below it can be read"),
+            ("High-Watermark" = u64, description = "The high watermark: records below it are acknowledged"),
+            ("Last-Stable-Offset" = u64, description = "No transaction is open below this offset"),
             ("Log-Start-Offset" = u64, description = "The partition's earliest offset"),
-            ("Caught-Up" = bool, description = "Whether all acknowledged records are below `Next-Offset`"),
+            ("Caught-Up" = bool, description = "Whether all readable records are below `Next-Offset`"),
             ("Leader-Epoch" = i32, description = "The partition's leader epoch"),
             ("Preferred-Replica" = u64, description = "The id of a node in `rack` that has an in-sync replica. Absent if there is none"),
             ("ETag" = String, description = "Identifies these batches. Absent if the response can still change"),
@@ -269,25 +276,25 @@ fn stored_bytes(fetched: &Fetched, next: Offset) -> u64 {
     bytes.saturating_mul(returned).checked_div(read).unwrap_or(bytes)
 }
 
-/// The offsets around a page. A page below the high watermark gets a tag, because it stays the same, unless the topic
+/// The offsets around a page. A page before the last record gets a tag, because it stays the same, unless the topic
 /// is compacted.
 fn position_headers<T>(topic: &Topic, fetched: &Fetched<T>, next_offset: Offset) -> HeaderMap {
     let mut headers = HeaderMap::with_capacity(12);
     headers.insert(NEXT_OFFSET, next_offset.get().into());
     headers.insert(HIGH_WATERMARK, fetched.high_watermark.get().into());
+    headers.insert(LAST_STABLE_OFFSET, fetched.last_stable.get().into());
     headers.insert(LOG_START_OFFSET, fetched.log_start.get().into());
     headers
         .insert(CAUGHT_UP, HeaderValue::from_static(if fetched.is_caught_up(next_offset) { "true" } else { "false" }));
     headers.insert(LEADER_EPOCH, fetched.leader_epoch.get().into());
-    if next_offset >= fetched.high_watermark || topic.config.cleanup_policy.compact {
+    if next_offset >= fetched.end() || topic.config.cleanup_policy.compact {
         headers.insert(CACHE_CONTROL, NO_STORE);
         return headers;
     }
     headers.insert(CACHE_CONTROL, REVALIDATE);
-    headers.insert(
-        ETAG,
-        tag(topic, fetched.leader_epoch, &format!("{}-{}-{next_offset}", fetched.partition.partition, fetched.start)),
-    );
+    let isolation = if fetched.bound == ReadBound::LastStable { "" } else { "-uncommitted" };
+    let records = format!("{}-{}-{next_offset}{isolation}", fetched.partition.partition, fetched.start);
+    headers.insert(ETAG, tag(topic, fetched.leader_epoch, &records));
     headers
 }
 

@@ -33,11 +33,13 @@ pub(super) fn write(
     let mut writer = PageWriter::new(fetched.batches.len(), limits, admission)?;
     let (next_offset, _) = writer.write_partition(None, fetched, admission)?;
     let records = writer.records();
-    let (mut out, permit) = writer.finish(next_offset >= fetched.high_watermark);
+    let (mut out, permit) = writer.finish(next_offset >= fetched.end());
     out.extend_from_slice(b",\"next_offset\":");
     put_integer(&mut out, next_offset.get());
     out.extend_from_slice(b",\"high_watermark\":");
     put_integer(&mut out, fetched.high_watermark.get());
+    out.extend_from_slice(b",\"last_stable_offset\":");
+    put_integer(&mut out, fetched.last_stable.get());
     out.extend_from_slice(b",\"log_start_offset\":");
     put_integer(&mut out, fetched.log_start.get());
     let caught_up: &[u8] = if fetched.is_caught_up(next_offset) { b"true" } else { b"false" };
@@ -83,6 +85,9 @@ mod tests {
             is_verified: false,
             next_offset: offset(next),
             high_watermark: offset(100),
+            last_stable: offset(100),
+            records_end: offset(100),
+            bound: tidegate_cluster::ReadBound::LastStable,
             is_end_known: true,
             log_start: offset(0),
             leader_epoch: LeaderEpoch::ZERO,

@@ -12,7 +12,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::page::poll_after_ms;
-use super::query::{End, MAX_BYTES_DEFAULT, MAX_RECORDS_DEFAULT, RESETS, parse_reset};
+use super::query::{End, IsolationName, MAX_BYTES_DEFAULT, MAX_RECORDS_DEFAULT, RESETS, parse_reset};
 use crate::error::ApiError;
 use crate::filter::with_filter_fields;
 use crate::records::schemas::FetchedRecord;
@@ -60,6 +60,9 @@ with_filter_fields! {
         /// The shape of the values, as in `fetchRecords`.
         #[schema(value_type = Option<String>, nullable = false, default = "auto", pattern = "^(auto|json|text|base64)$")]
         encoding: Option<ValueShape>,
+        /// `read_committed` (the default) or `read_uncommitted`, as in `fetchRecords`.
+        #[schema(value_type = Option<String>, nullable = false, pattern = "^(read_committed|read_uncommitted)$")]
+        isolation: Option<IsolationName>,
         ..FilterFields,
     }
 }
@@ -92,7 +95,7 @@ struct FetchedPartitions {
     records: Vec<FetchedRecord>,
     /// The partitions of the request, with the offsets for the next one.
     partitions: Vec<PartitionPosition>,
-    /// Whether all partitions are read up to their last acknowledged record.
+    /// Whether all partitions are read up to their last readable record.
     caught_up: bool,
     /// Time to wait before the next request, in ms. It is 0 unless the node is stopping.
     poll_after_ms: u32,
@@ -136,6 +139,7 @@ async fn fetch_partitions(
     let Json { value: request, ignored, permit: _ } = body;
     let reset = parse_reset(request.offset_reset.as_deref())
         .ok_or_else(|| ApiError::invalid("/offset_reset", "offset-reset", RESETS))?;
+    let isolation = request.isolation.unwrap_or_default().into();
     let mut from = request.starts()?;
     let (mut fetch_limits, page_limits) = request.into_limits(state.limits())?;
     let order: Vec<_> = from.iter().map(|(partition, _)| partition.clone()).collect();
@@ -146,11 +150,13 @@ async fn fetch_partitions(
     }
 
     let fetched =
-        gateway.fetch_partitions(from, reset, fetch_limits).await.map_err(|failed| match failed.partition {
-            Some(at) => {
-                ApiError::from(failed.error).with("topic", at.topic.as_str()).with("partition", at.partition.get())
+        gateway.fetch_partitions(from, reset, fetch_limits, isolation).await.map_err(|failed| {
+            match failed.partition {
+                Some(at) => {
+                    ApiError::from(failed.error).with("topic", at.topic.as_str()).with("partition", at.partition.get())
+                }
+                None => failed.error.into(),
             }
-            None => failed.error.into(),
         })?;
     let poll_after_ms = poll_after_ms(gateway);
     let rest = move |read: &[(Fetched, Offset)]| {

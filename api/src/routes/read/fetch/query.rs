@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde::Deserialize;
-use tidegate_cluster::{FetchLimits, FetchRequest, OffsetReset, StartPosition};
+use tidegate_cluster::{FetchLimits, FetchRequest, Isolation, OffsetReset, StartPosition};
 use tidegate_types::{Limits, Offset};
 use utoipa::{IntoParams, ToSchema};
 
@@ -19,7 +19,7 @@ use crate::request::require_range;
 pub(crate) enum End {
     /// The earliest record.
     Earliest,
-    /// The high watermark: only new records follow.
+    /// The last stable offset: only new records follow.
     Latest,
 }
 
@@ -28,6 +28,26 @@ impl From<End> for StartPosition {
         match end {
             End::Earliest => Self::Earliest,
             End::Latest => Self::Latest,
+        }
+    }
+}
+
+/// Which records of transactions a reader gets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum IsolationName {
+    /// Only committed records, up to the last stable offset.
+    #[default]
+    ReadCommitted,
+    /// Also the records of open and aborted transactions, up to the high watermark.
+    ReadUncommitted,
+}
+
+impl From<IsolationName> for Isolation {
+    fn from(name: IsolationName) -> Self {
+        match name {
+            IsolationName::ReadCommitted => Self::Committed,
+            IsolationName::ReadUncommitted => Self::Uncommitted,
         }
     }
 }
@@ -79,6 +99,10 @@ with_filter_fields! {
         /// The rack of the client. If an in-sync replica is there, the response names its node in `Preferred-Replica`.
         #[param(nullable = false)]
         pub(super) rack: Option<String>,
+        /// `read_committed` (default) ends before the first open transaction, and leaves aborted records out.
+        /// `read_uncommitted` also returns the records of open and aborted transactions.
+        #[param(inline, nullable = false)]
+        isolation: Option<IsolationName>,
     }
 }
 
@@ -116,6 +140,10 @@ pub(super) struct FetchBatchesQuery {
     /// The rack of the client. If an in-sync replica is there, the response names its node in `Preferred-Replica`.
     #[param(nullable = false)]
     pub(super) rack: Option<String>,
+    /// `read_committed` (default) ends before the first open transaction, and leaves aborted records out.
+    /// `read_uncommitted` also returns the records of open and aborted transactions.
+    #[param(inline, nullable = false)]
+    isolation: Option<IsolationName>,
 }
 
 pub(in crate::routes) const MAX_RECORDS_DEFAULT: usize = 500;
@@ -150,6 +178,7 @@ impl FetchQuery {
             min_bytes: self.min_bytes,
             max_wait_ms: self.max_wait_ms,
             rack: None,
+            isolation: self.isolation,
         };
         let mut request = batches.into_request(limits)?;
         let page = PageLimits { max_records, max_bytes: request.limits.max_bytes, format, filter };
@@ -181,6 +210,7 @@ impl FetchBatchesQuery {
                 max_wait: Duration::from_millis(max_wait_ms),
                 max_offsets: None,
             },
+            isolation: self.isolation.unwrap_or_default().into(),
         })
     }
 
@@ -277,6 +307,7 @@ mod tests {
             position: StartPosition::Earliest,
             reset: OffsetReset::Error,
             limits: FetchLimits { max_bytes: 1 << 20, min_bytes: 1, max_wait: Duration::ZERO, max_offsets: None },
+            isolation: Isolation::Committed,
         };
         assert_eq!((request, page.max_records, page.max_bytes), (expected, 500, 1 << 20));
         let tail = FetchQuery { tail: Some(3), max_bytes: Some(10), min_bytes: Some(20), ..FetchQuery::default() };

@@ -174,7 +174,12 @@ impl Cluster {
     /// What a client reads through a node from an offset on.
     pub(super) async fn fetch(&self, node: usize, offset: u64) -> Result<Vec<String>, ErrorCode> {
         let limits = FetchLimits { max_bytes: 1 << 20, min_bytes: 0, max_wait: Duration::ZERO, max_offsets: None };
-        let request = FetchRequest { position: StartPosition::Offset(offset), reset: OffsetReset::Error, limits };
+        let request = FetchRequest {
+            isolation: crate::Isolation::Committed,
+            position: StartPosition::Offset(offset),
+            reset: OffsetReset::Error,
+            limits,
+        };
         let gateway = self.gateway(node);
         let fetched = gateway.fetch(&gateway.topic("t").unwrap(), FIRST, request).await;
         fetched.map(|fetched| values(&fetched)).map_err(|error| error.code())

@@ -25,6 +25,8 @@ impl StateMachine for Counter {
     type Call = Option<i64>;
     type Reply = i64;
     type Record = i64;
+    /// Publishes the sum.
+    type Effect = i64;
 
     fn encode(added: &i64) -> (Vec<u8>, Option<Vec<u8>>) {
         (Vec::new(), Some(added.to_be_bytes().to_vec()))
@@ -44,6 +46,10 @@ impl StateMachine for Counter {
         Ok(Answer::Now(self.sum))
     }
 
+    fn take_effects(&mut self) -> Vec<i64> {
+        vec![self.sum]
+    }
+
     fn is_repeatable(call: &Option<i64>) -> bool {
         call.is_none()
     }
@@ -51,10 +57,19 @@ impl StateMachine for Counter {
 
 /// Two nodes with their coordinators. A leads, and has the sum 1.
 async fn start() -> (Cluster, [Arc<Coordinators<Counter>>; 2], PartitionRef) {
+    start_publishing(watch::Sender::default()).await
+}
+
+async fn start_publishing(sums: watch::Sender<i64>) -> (Cluster, [Arc<Coordinators<Counter>>; 2], PartitionRef) {
+    let publish = move |sum| {
+        sums.send_replace(sum);
+        std::future::pending().boxed()
+    };
     let cluster = Cluster::start(2, &[("min.insync.replicas", "2")]).await;
     let counters = [A, B].map(|node| {
         let broker = &cluster.brokers[node];
-        Coordinators::<Counter>::start(broker.partitions(), broker.fetch_context(), &Limits::default()).unwrap()
+        Coordinators::<Counter>::start(broker.partitions(), broker.fetch_context(), &Limits::default(), publish.clone())
+            .unwrap()
     });
 
     let at = PartitionRef::new(&cluster.topic, FIRST);
@@ -66,8 +81,11 @@ async fn start() -> (Cluster, [Arc<Coordinators<Counter>>; 2], PartitionRef) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_append_replays_the_log() {
     let (cluster, counters, at) = start().await;
-    let memory = cluster.brokers[A].in_flight();
-    let all = memory.admit(memory.limit() - memory.used()).unwrap();
+    let bytes = cluster.brokers[A].config().limits.partition_in_flight_bytes;
+    let partition = cluster.partition(A, FIRST);
+    // The first append has given its room back before this job runs.
+    partition.with_log(|_| ()).await.unwrap();
+    let all = partition.reserve(bytes, cluster.brokers[A].in_flight()).unwrap();
     assert_eq!(counters[A].call(&at, Some(10)).await.unwrap_err().code(), ErrorCode::Overloaded);
 
     drop(all);
@@ -75,18 +93,30 @@ async fn a_failed_append_replays_the_log() {
     cluster.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_without_memory_for_requests_keeps_its_machines() {
+    let (cluster, counters, at) = start().await;
+    let memory = cluster.brokers[A].in_flight();
+    let _all = memory.admit(memory.limit() - memory.used()).unwrap();
+    assert_eq!(counters[A].call(&at, Some(2)).await.unwrap(), 3);
+    cluster.stop().await;
+}
+
 /// The leader has synced the record, and its follower has not.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_answer_waits_for_the_high_watermark() {
-    let (cluster, counters, at) = start().await;
+async fn answers_and_effects_wait_for_the_high_watermark() {
+    let (sums, mut published) = watch::channel(0);
+    let (cluster, counters, at) = start_publishing(sums).await;
     cluster.disks[B].set_plan(FaultPlan { sync_delay: Duration::MAX, ..FaultPlan::default() });
     let mut call = Box::pin(counters[A].call(&at, Some(2)));
     assert!((&mut call).now_or_never().is_none());
 
     cluster.until(A, "A has synced", |now| now.synced_end.get() == 2).await;
     let early = tokio::time::timeout(Duration::from_millis(100), &mut call).await;
+    let early_sum = *published.borrow();
     cluster.disks[B].set_plan(FaultPlan::default());
-    assert!(early.is_err());
+    assert!(early.is_err() && early_sum == 1);
+    until("the effect has begun", published.wait_for(|sum| *sum == 3)).await.unwrap();
     assert_eq!(call.await.unwrap(), 3);
     cluster.stop().await;
 }

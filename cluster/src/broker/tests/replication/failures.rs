@@ -275,5 +275,9 @@ async fn a_replica_that_returns_during_a_compaction_keeps_the_tombstone() {
     cluster.restart(B).await;
     cluster.until_in_sync(A, &[A, B]).await;
     assert!(!may_remove().await);
+
+    // The run also removes a later record without a key.
+    let keyless = tidegate_storage::Removal { offset: Offset::new(5).unwrap(), ..last };
+    assert!(!leader.announce_floor(topic, FIRST, Offset::ZERO.next(), keyless).await);
     cluster.stop().await;
 }

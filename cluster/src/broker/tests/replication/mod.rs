@@ -4,6 +4,7 @@ pub(super) mod cluster;
 mod coordinator;
 mod failures;
 mod forwarding;
+mod markers;
 mod truncation;
 mod world;
 

@@ -1,0 +1,221 @@
+//! Writing and ending transactions, and claiming their names.
+
+use axum::Extension;
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tidegate_cluster::{Permit, Work};
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::auth::audit::NothingChanged;
+use crate::error::ApiError;
+use crate::produce::idempotency_headers::{IdempotencyHeaders, KeyHeader, read_key};
+use crate::produce::submit::utf8;
+use crate::produce::transaction::{ReadStep, committed, is_audited_abort, read_options};
+use crate::records::read_error::UnknownFields;
+use crate::request::{
+    Handling, IgnoredFields, Json, NoParameters, Query, StepPath, TransactionPath, TransactionalIdPath, parse_json_as,
+    read_body, require_json,
+};
+use crate::response::json::JsonBody;
+use crate::schemas::transactions::{
+    BeginTransaction, CommitTransaction, ExecuteTransaction, StepWritten, TransactionAborted, TransactionBegun,
+    TransactionCommitted, WriteStep,
+};
+use crate::state::ApiState;
+
+pub(super) fn router() -> OpenApiRouter<ApiState> {
+    OpenApiRouter::new()
+        .routes(routes!(execute_transaction))
+        .routes(routes!(begin_transaction))
+        .routes(routes!(write_step))
+        .routes(routes!(commit_transaction))
+        .routes(routes!(abort_transaction))
+        .routes(routes!(claim_transactional_id))
+}
+
+/// Execute a transaction
+///
+/// Commits records for several topics and the offsets of a group together, or nothing. After 4xx and 503, the request
+/// commits nothing, and the problem's `pointer` names the part that is wrong. After 504 the outcome is unknown.
+///
+/// A request with an `Idempotency-Key` can be repeated: it gets the first answer, whatever its conditions say now. A
+/// member whose cursor advances needs no key, because its repeated request gets 409 `offset-changed`. A `group` needs
+/// `read` on the group and on its topics.
+#[utoipa::path(
+    post, path = "/v1/transactions/execute", operation_id = "executeTransaction", tag = "transactions",
+    params(KeyHeader), request_body(content = ExecuteTransaction, content_type = "application/json"),
+    responses((status = 200, description = "The transaction is committed", body = TransactionCommitted))
+)]
+async fn execute_transaction(state: ApiState, _: Query<NoParameters>, request: Request) -> Result<Response, ApiError> {
+    let key = read_key(request.headers())?;
+    let split = |ExecuteTransaction { produce, group, timeout_ms, transactional_id, epoch }| {
+        (WriteStep { produce, group }, BeginTransaction { timeout_ms, transactional_id, epoch })
+    };
+    let body = read_step(&state, request, key.is_some(), split).await?;
+
+    let done = body.step.execute(state.gateway()?, body.rest, key.as_deref()).await?;
+    let headers = IdempotencyHeaders::of_transaction(done.key_window_ms, done.is_replay).into_headers();
+    Ok((headers, body.ignored, JsonBody(done.answer)).into_response())
+}
+
+/// Begin a long transaction
+///
+/// Only the same user can write its steps and commit it, through any node. Readers of a partition wait at the first
+/// record of an open transaction, so keep it short. A change of its coordinator aborts it.
+#[utoipa::path(
+    post, path = "/v1/transactions", operation_id = "beginTransaction", tag = "transactions",
+    request_body(content = BeginTransaction, content_type = "application/json"),
+    responses((status = 201, description = "The transaction is open", body = TransactionBegun))
+)]
+async fn begin_transaction(
+    state: ApiState,
+    _: Query<NoParameters>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, ApiError> {
+    require_json(&headers)?;
+    let (body, _memory) = read_body(&state, &headers, body).await?;
+    let (begin, ignored) = parse_json_as(if body.is_empty() { b"{}" } else { &body }, Handling::of(&headers))?;
+
+    let begun = state.gateway()?.begin_transaction(read_options(&begin)?).await?;
+    let answer = TransactionBegun { transaction_id: begun.id.to_string(), expires_at: begun.expires_at.millis() };
+    Ok((StatusCode::CREATED, ignored, JsonBody(answer)).into_response())
+}
+
+/// Write a step of a transaction
+///
+/// Steps are written in the order of their numbers. The last one can be repeated unchanged; any other number gets 409
+/// `sequence-gap`. A step that is refused before its first append leaves the transaction open. Any later failure, such
+/// as a condition that does not hold, aborts it.
+#[utoipa::path(
+    put, path = "/v1/transactions/{transaction_id}/steps/{step}", operation_id = "writeTransactionStep",
+    tag = "transactions", params(TransactionPath, StepPath),
+    request_body(content = WriteStep, content_type = "application/json"),
+    responses((status = 200, description = "The step is written", body = StepWritten))
+)]
+async fn write_step(
+    state: ApiState,
+    path: TransactionPath,
+    StepPath { step: number }: StepPath,
+    _: Query<NoParameters>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let body = read_step(&state, request, true, |step| (step, ())).await?;
+    let produced = body.step.write(state.gateway()?, path.transaction_id, number).await?;
+    Ok((body.ignored, JsonBody(StepWritten { produced })).into_response())
+}
+
+/// Commit a transaction
+///
+/// The request can be repeated for ten minutes; after 504 that is the way to learn the outcome. An aborted transaction
+/// gets 409 `transaction-aborted` with its `reason`.
+#[utoipa::path(
+    post, path = "/v1/transactions/{transaction_id}/commit", operation_id = "commitTransaction", tag = "transactions",
+    params(TransactionPath), request_body(content = CommitTransaction, content_type = "application/json"),
+    responses((status = 200, description = "The transaction is committed", body = TransactionCommitted))
+)]
+async fn commit_transaction(
+    state: ApiState,
+    path: TransactionPath,
+    _: Query<NoParameters>,
+    body: Json<CommitTransaction>,
+) -> Result<Response, ApiError> {
+    let done = state.gateway()?.commit_transaction(path.transaction_id, body.value.steps).await?;
+    Ok((body.ignored, JsonBody(committed(&done))).into_response())
+}
+
+/// Abort a transaction
+///
+/// The request can be repeated. A committed transaction gets 409 `transaction-committed`. Aborting the transaction of
+/// another user needs `alter` on the cluster, and is audited.
+#[utoipa::path(
+    post, path = "/v1/transactions/{transaction_id}/abort", operation_id = "abortTransaction", tag = "transactions",
+    params(TransactionPath),
+    responses((status = 200, description = "The transaction is aborted", body = TransactionAborted))
+)]
+async fn abort_transaction(
+    state: ApiState,
+    path: TransactionPath,
+    _: Query<NoParameters>,
+) -> Result<Response, ApiError> {
+    let gateway = state.gateway()?;
+    let reason = gateway.abort_transaction(path.transaction_id).await?;
+
+    let unaudited = (!is_audited_abort(gateway, reason)).then_some(Extension(NothingChanged));
+    let transaction_id = path.transaction_id.to_string();
+    let answer = TransactionAborted { transaction_id, state: "aborted", reason: reason.as_str() };
+    Ok((unaudited, JsonBody(answer)).into_response())
+}
+
+/// The new holder of a name. `beginTransaction` and `executeTransaction` take both fields.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(example = json!({"transactional_id": "billing-1", "epoch": 7}))]
+struct TransactionalIdClaimed {
+    /// The name.
+    transactional_id: String,
+    /// The holder's epoch. It is above all earlier ones.
+    #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64)]
+    epoch: i64,
+}
+
+/// Claim a transactional id
+///
+/// Makes the caller the holder of a name. The open transaction of the name is aborted, and earlier holders get 409
+/// `producer-fenced`. A producer claims its name once, when it starts.
+#[utoipa::path(
+    post, path = "/v1/transactional-ids/{transactional_id}", operation_id = "claimTransactionalId",
+    tag = "transactions", params(TransactionalIdPath),
+    responses((status = 200, description = "The caller holds the name", body = TransactionalIdClaimed))
+)]
+async fn claim_transactional_id(
+    state: ApiState,
+    path: TransactionalIdPath,
+    _: Query<NoParameters>,
+) -> Result<JsonBody<TransactionalIdClaimed>, ApiError> {
+    let epoch = state.gateway()?.claim_transactional_id(&path.transactional_id).await?;
+    Ok(JsonBody(TransactionalIdClaimed { transactional_id: path.transactional_id.to_string(), epoch }))
+}
+
+/// A body that has a step.
+struct StepBody<R> {
+    step: ReadStep,
+    /// The other fields.
+    rest: R,
+    ignored: IgnoredFields,
+    _memory: Permit,
+}
+
+/// Reads a body of the type `B`, which `split` divides into the step and the rest.
+async fn read_step<B: DeserializeOwned + 'static, R: Send + 'static>(
+    state: &ApiState,
+    request: Request,
+    is_repeatable: bool,
+    split: fn(B) -> (WriteStep, R),
+) -> Result<StepBody<R>, ApiError> {
+    let (head, body) = request.into_parts();
+    require_json(&head.headers)?;
+    let (body, memory) = read_body(state, &head.headers, body).await?;
+
+    let gateway = state.gateway()?.clone();
+    let handling = Handling::of(&head.headers);
+    let json_depth = state.limits().json_depth;
+    let work = Work::Bytes(body.len());
+    let read = move || {
+        let (value, mut ignored) = parse_json_as(utf8(&body)?.as_bytes(), handling)?;
+        // The parts have copies of their records, which `memory` counts from now on.
+        drop(body);
+
+        let (step, rest) = split(value);
+        let mut unknown = UnknownFields::new(handling);
+        let step = ReadStep::new(&gateway, step, is_repeatable, json_depth, &mut unknown)?;
+        ignored.0.extend(unknown.into_ignored().0);
+        Ok(StepBody { step, rest, ignored, _memory: memory })
+    };
+    state.gateway()?.compute(work, read).await?
+}

@@ -1,0 +1,142 @@
+//! Carries out one frame of a transaction. It takes the same path as over HTTP.
+
+use tidegate_cluster::{Acks, BegunTransaction, Gateway, Work};
+use tidegate_types::TransactionId;
+
+use super::transaction_frames::{
+    AbortedFrame, BeginFrame, BegunFrame, CommittedFrame, ExecuteFrame, StepFrame, SteppedFrame, TransactionAnswer,
+    TransactionRequest,
+};
+use crate::error::ApiError;
+use crate::produce::idempotency_headers::frame_identity;
+use crate::produce::response::RESULT_BYTES;
+use crate::produce::transaction::{ReadStep, committed, is_audited_abort, read_options};
+use crate::records::read_error::UnknownFields;
+use crate::request::read_transaction_id;
+use crate::schemas::transactions::{BeginTransaction, ProducedPart, TransactionCommitted, WriteStep};
+
+/// The fields of an answer without its parts take less than this.
+const ENVELOPE_BYTES: usize = 256;
+/// A part without its topic and its results takes less than this.
+const PART_BYTES: usize = 32;
+
+/// A frame that has succeeded.
+pub(super) struct Transacted {
+    pub(super) frames: Vec<TransactionAnswer>,
+    pub(super) change: Change,
+}
+
+/// What a frame has done.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Change {
+    Executed,
+    Begun(BegunTransaction),
+    Stepped(TransactionId),
+    Committed(TransactionId),
+    Aborted { id: TransactionId, is_audited: bool },
+}
+
+/// What a frame needs of its socket.
+pub(super) struct Transactor {
+    pub(super) gateway: Gateway,
+    pub(super) json_depth: usize,
+    pub(super) max_message_bytes: usize,
+    /// The size of the frame.
+    pub(super) bytes: usize,
+}
+
+impl Transactor {
+    /// # Errors
+    /// As over HTTP.
+    pub(super) async fn run(self, request: TransactionRequest) -> Result<Transacted, ApiError> {
+        match request {
+            TransactionRequest::Execute(frame) => self.execute(frame).await,
+            TransactionRequest::Begin(frame) => self.begin(frame).await,
+            TransactionRequest::Step(frame) => self.step(frame).await,
+            TransactionRequest::Commit(frame) => {
+                let id = read_transaction_id(&frame.transaction_id)?;
+                let answer = committed(&self.gateway.commit_transaction(id, frame.steps).await?);
+                Ok(Transacted { frames: self.committed(frame.id, answer, false), change: Change::Committed(id) })
+            }
+            TransactionRequest::Abort(frame) => {
+                let transaction_id = frame.transaction_id;
+                let id = read_transaction_id(&transaction_id)?;
+                let reason = self.gateway.abort_transaction(id).await?;
+
+                let answer = AbortedFrame { id: frame.id, transaction_id, state: "aborted", reason: reason.as_str() };
+                let change = Change::Aborted { id, is_audited: is_audited_abort(&self.gateway, reason) };
+                Ok(Transacted { frames: vec![TransactionAnswer::Aborted(answer)], change })
+            }
+        }
+    }
+
+    async fn execute(&self, frame: ExecuteFrame) -> Result<Transacted, ApiError> {
+        let ExecuteFrame { id, produce, group, timeout_ms, transactional_id, epoch, idempotency_key: key, .. } = frame;
+        frame_identity(key.clone(), None, Acks::All)?;
+        let step = self.read(WriteStep { produce, group }, key.is_some()).await?;
+
+        let begin = BeginTransaction { timeout_ms, transactional_id, epoch };
+        let done = step.execute(&self.gateway, begin, key.as_deref()).await?;
+        Ok(Transacted { frames: self.committed(id, done.answer, done.is_replay), change: Change::Executed })
+    }
+
+    async fn begin(&self, frame: BeginFrame) -> Result<Transacted, ApiError> {
+        let BeginFrame { id, timeout_ms, transactional_id, epoch, .. } = frame;
+        let options = read_options(&BeginTransaction { timeout_ms, transactional_id, epoch })?;
+        let begun = self.gateway.begin_transaction(options).await?;
+
+        let answer = BegunFrame { id, transaction_id: begun.id.to_string(), expires_at: begun.expires_at.millis() };
+        Ok(Transacted { frames: vec![TransactionAnswer::Begun(answer)], change: Change::Begun(begun) })
+    }
+
+    async fn step(&self, frame: StepFrame) -> Result<Transacted, ApiError> {
+        let id = read_transaction_id(&frame.transaction_id)?;
+        let step = self.read(WriteStep { produce: frame.produce, group: frame.group }, true).await?;
+        let parts = step.write(&self.gateway, id, frame.step).await?;
+
+        let stepped = |produced, more| TransactionAnswer::Stepped(SteppedFrame { id: frame.id, produced, more });
+        Ok(Transacted { frames: self.divide(parts, stepped), change: Change::Stepped(id) })
+    }
+
+    async fn read(&self, step: WriteStep, is_repeatable: bool) -> Result<ReadStep, ApiError> {
+        let gateway = self.gateway.clone();
+        let json_depth = self.json_depth;
+        let read = move || ReadStep::new(&gateway, step, is_repeatable, json_depth, &mut UnknownFields::default());
+        self.gateway.compute(Work::Bytes(self.bytes), read).await?
+    }
+
+    fn committed(&self, id: u64, answer: TransactionCommitted, duplicate: bool) -> Vec<TransactionAnswer> {
+        let TransactionCommitted { transaction_id, state, visible, durability, produced } = answer;
+        self.divide(produced, |produced, more| {
+            let transaction_id = transaction_id.clone();
+            let frame = CommittedFrame { id, transaction_id, state, visible, durability, produced, more, duplicate };
+            TransactionAnswer::Committed(frame)
+        })
+    }
+
+    /// Divides results among frames that fit into a message. `frame` gets its parts and its field `more`.
+    fn divide<F>(&self, parts: Vec<ProducedPart>, frame: impl Fn(Vec<ProducedPart>, Option<bool>) -> F) -> Vec<F> {
+        let mut frames = Vec::new();
+        let mut taken = Vec::new();
+        let mut bytes = ENVELOPE_BYTES;
+        for ProducedPart { topic, results } in parts {
+            let mut left = results.into_iter();
+            while left.len() > 0 {
+                bytes += PART_BYTES + topic.len();
+                let fitting = self.max_message_bytes.saturating_sub(bytes) / RESULT_BYTES;
+                if fitting == 0 {
+                    frames.push(frame(std::mem::take(&mut taken), Some(true)));
+                    bytes = ENVELOPE_BYTES;
+                    continue;
+                }
+
+                let results = Vec::from_iter(left.by_ref().take(fitting));
+                bytes += results.len() * RESULT_BYTES;
+                taken.push(ProducedPart { topic: topic.clone(), results });
+            }
+        }
+
+        frames.push(frame(taken, None));
+        frames
+    }
+}

@@ -1,0 +1,54 @@
+//! Listing and describing transactions.
+
+use futures_util::future::try_join_all;
+use tidegate_types::{PartitionIndex, TransactionId};
+
+use super::unexpected;
+use crate::error::Error;
+use crate::forward::PartitionRef;
+use crate::gateway::Gateway;
+use crate::security::Operation;
+use crate::transactions::{Call, Reply, TRANSACTIONS_TOPIC, TransactionDescription};
+
+impl Gateway {
+    /// The caller's transactions that have not ended, ordered by id, so the oldest first. With `describe` on the
+    /// cluster, those of all callers.
+    ///
+    /// # Errors
+    /// [`Error::LeaderUnavailable`] if a coordinator is not available. A list is never incomplete.
+    pub async fn list_transactions(&self) -> Result<Vec<TransactionDescription>, Error> {
+        let mut all = Vec::new();
+        for reply in self.ask_all_coordinators(Call::List { access: self.access(Operation::Describe) }).await? {
+            let Reply::Described(listed) = reply else { return Err(unexpected()) };
+            all.extend(listed.into_iter().map(|description| self.visible_parts(description)));
+        }
+        all.sort_by_key(|description| description.id);
+        Ok(all)
+    }
+
+    /// Describes a transaction of the caller; with `describe` on the cluster, any. One that has ended has no
+    /// partitions and groups.
+    ///
+    /// # Errors
+    /// [`crate::TransactionError::NotFound`], [`Error::LeaderUnavailable`].
+    pub async fn describe_transaction(&self, id: TransactionId) -> Result<TransactionDescription, Error> {
+        let describe = Call::Describe { id, access: self.access(Operation::Describe) };
+        let Reply::Described(mut found) = self.ask(&self.coordinator_of(id)?, describe).await? else {
+            return Err(unexpected());
+        };
+        Ok(self.visible_parts(found.pop().ok_or_else(unexpected)?))
+    }
+
+    pub(crate) async fn ask_all_coordinators(&self, call: Call) -> Result<Vec<Reply>, Error> {
+        let Ok(topic) = self.broker.topic(TRANSACTIONS_TOPIC) else { return Ok(Vec::new()) };
+        let indexes = (0..topic.partition_count()).map(PartitionIndex::new);
+        let coordinators = Vec::from_iter(indexes.map(|index| PartitionRef::new(&topic, index)));
+        try_join_all(Vec::from_iter(coordinators.iter().map(|at| self.ask(at, call.clone())))).await
+    }
+
+    fn visible_parts(&self, mut description: TransactionDescription) -> TransactionDescription {
+        description.partitions.retain(|written| self.sees_topic(written.partition.topic.as_str()));
+        description.groups.retain(|group| self.sees_group(group));
+        description
+    }
+}

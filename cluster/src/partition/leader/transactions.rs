@@ -1,0 +1,58 @@
+//! The leader's rules for batches of transactions, for markers, and for conditions. Each gets the producers as they are
+//! after all earlier appends.
+
+use tidegate_storage::producer_state::PlannedState;
+use tidegate_types::{Offset, ProducerStamp, RecordBatch};
+
+use crate::append::{Append, Marker, Payload};
+use crate::error::{Error, TransactionError};
+
+/// Checks an append that is no duplicate.
+pub(super) fn check(append: &Append, state: &PlannedState<'_>, log_end: Offset) -> Result<(), Error> {
+    // Copies may leave out offsets, and a follower takes no gap behind an open transaction.
+    if append.payload.as_ref().and_then(Payload::required_offset).is_some() && state.has_other_open(None) {
+        return Err(Error::Transaction(TransactionError::Conflict));
+    }
+
+    let stamp = append.transactional_batch().and_then(RecordBatch::producer);
+    if let Some(stamp) = stamp {
+        check_batch(stamp, state)?;
+    }
+    if let Some(expected) = append.expected_offset {
+        check_condition(expected, stamp.map(|stamp| stamp.id), state, log_end).map_err(Error::Transaction)?;
+    }
+    Ok(())
+}
+
+fn check_batch(stamp: ProducerStamp, state: &PlannedState<'_>) -> Result<(), Error> {
+    match state.open(stamp.id) {
+        // A log has one transaction for each producer id, so one marker would end both.
+        Some(open) if open.producer.epoch != stamp.epoch => Err(Error::Transaction(TransactionError::Conflict)),
+        // The earlier batches are lost or aborted, so a commit would have only a part.
+        None if stamp.sequence > 0 => Err(Error::SequenceGap { expected: 0, received: stamp.sequence }),
+        _ => Ok(()),
+    }
+}
+
+/// `own_id` is the producer of the append's transaction. Its earlier records count as committed.
+fn check_condition(
+    expected: Offset,
+    own_id: Option<i64>,
+    state: &PlannedState<'_>,
+    log_end: Offset,
+) -> Result<(), TransactionError> {
+    let own_end = own_id.and_then(|id| state.open(id)).map_or(Offset::ZERO, |own| own.records_end);
+    let records_end = state.records_end().max(own_end);
+
+    if !(records_end..=log_end).contains(&expected) {
+        return Err(TransactionError::ConditionFailed { expected, records_end });
+    }
+    if state.has_other_open(own_id) { Err(TransactionError::Conflict) } else { Ok(()) }
+}
+
+/// The batch for a marker; `None` unless its transaction is open. It has the time of the transaction's last batch, so
+/// it never raises the largest timestamp of the log.
+pub(super) fn marker_batch(marker: Marker, state: &PlannedState<'_>) -> Option<RecordBatch> {
+    let open = state.open(marker.producer.id).filter(|open| marker.ends(open.producer, open.first_offset))?;
+    Some(RecordBatch::marker(marker.written_as(), marker.outcome, marker.coordinator_epoch, open.max_timestamp))
+}

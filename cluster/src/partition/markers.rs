@@ -1,0 +1,62 @@
+//! Ending a transaction in a partition, and waiting until readers get its records.
+
+use std::time::Duration;
+
+use tidegate_types::Offset;
+use tokio::time::{Instant, timeout_at};
+
+use super::mailbox::Message;
+use super::{Partition, Standstill};
+use crate::append::{Acks, Append, AppendReply, DuplicateStatus, Marker, MarkerReceipt, Payload};
+use crate::error::Error;
+
+/// How long commits wait for an older transaction. Most transactions end sooner.
+const OLDER_WAIT: Duration = Duration::from_millis(50);
+
+impl Partition {
+    /// Ends the transaction that `marker` names, and waits until that is acknowledged. Returns whether the last stable
+    /// offset has reached `visible_at`.
+    ///
+    /// # Errors
+    /// The errors of an append. The call can be repeated after each of them.
+    pub(crate) async fn end_transaction(
+        &self,
+        marker: Marker,
+        visible_at: Option<Offset>,
+    ) -> Result<MarkerReceipt, Error> {
+        let admitted = vec![self.markers.admit(1)?, self.context.appends.admit(1)?];
+        let (reply, result) = AppendReply::new(Acks::All, admitted);
+        let append = Append::new(Payload::Marker(marker), 0, reply);
+        self.mailbox.send(Message::Append(append)).await.map_err(|_| Error::LeaderUnavailable)?;
+        let receipt = result.await.unwrap_or(Err(Error::WriteTimeout))?;
+
+        Ok(MarkerReceipt {
+            has_ended: receipt.is_some_and(|receipt| receipt.origin == DuplicateStatus::Written),
+            is_visible: self.until_stable(visible_at.unwrap_or(Offset::ZERO)).await,
+        })
+    }
+
+    /// Returns false if an older transaction stays open. A long one delays only the first commits behind it.
+    async fn until_stable(&self, wanted: Offset) -> bool {
+        let mut offsets = self.watch();
+        let start = Instant::now();
+        loop {
+            let last_stable = offsets.borrow_and_update().last_stable;
+            if last_stable >= wanted {
+                return true;
+            }
+
+            let deadline = self.standing_since(last_stable, start) + OLDER_WAIT;
+            if Instant::now() >= deadline || !matches!(timeout_at(deadline, offsets.changed()).await, Ok(Ok(()))) {
+                return false;
+            }
+        }
+    }
+
+    /// When the first commit began to wait at this last stable offset. The caller began at `since`.
+    fn standing_since(&self, last_stable: Offset, since: Instant) -> Instant {
+        let mut standstill = self.standstill.lock();
+        standstill.take_if(|known| known.last_stable != last_stable);
+        standstill.get_or_insert(Standstill { last_stable, since }).since.min(since)
+    }
+}

@@ -1,0 +1,287 @@
+//! The calls to a coordinator of transactions, and its replies. Each call can be repeated.
+
+use std::collections::HashMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tidegate_types::producer_id::sequence_after;
+use tidegate_types::topic_config::Durability;
+use tidegate_types::{
+    GroupId, LeaderEpoch, NodeId, Offset, Outcome, ProducerEpoch, Timestamp, TopicPartition, TransactionId,
+    TransactionalId,
+};
+
+use crate::error::AbortReason;
+use crate::forward::PartitionRef;
+use crate::security::principal::Principal;
+
+/// A call to the coordinator of one partition of `__transaction_state`.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Call {
+    /// Returns `Begun`, or `Ended` if the key was committed.
+    Begin(Begin),
+    /// Returns `Ended` if the key was committed, else `Done`.
+    FindKey { key: RequestKey },
+    /// Returns `Granted`, or `Stepped` for a copy of the last step.
+    BeginStep { id: TransactionId, access: Access, number: u32, write: Write },
+    /// Without `written`, the step has appended nothing. The step of a single request commits, and returns `Ended`.
+    EndStep { id: TransactionId, attempt: u64, written: Option<Written> },
+    /// Aborts. `is_settled` says that no append of the step is still on its way.
+    FailStep { id: TransactionId, is_settled: bool },
+    /// Returns `Ended`.
+    Commit { id: TransactionId, access: Access, steps: u32 },
+    /// Returns `Ended`.
+    Abort { id: TransactionId, access: Access },
+    /// Gives a name a new holder.
+    Claim { name: TransactionalId, owner: Option<Principal> },
+    /// A call for one of Kafka's clients.
+    Kafka { name: TransactionalId, call: KafkaCall },
+    /// Returns those that will never commit.
+    FindOrphans { open: Vec<OpenInPartition> },
+    /// Returns `Described` with one transaction.
+    Describe { id: TransactionId, access: Access },
+    /// Returns `Described` with the transactions that have not ended.
+    List { access: Access },
+    /// Returns the memory of each owner.
+    Usage,
+    /// Reports that all markers are acknowledged. No other node can say that.
+    #[serde(skip)]
+    Marked { id: TransactionId, is_visible: bool },
+}
+
+/// A call for a client that knows its producer id and epoch. Each returns `Producer`, with those for its next call.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum KafkaCall {
+    /// Fences the earlier holders of the name.
+    Init { owner: Option<Principal>, timeout: Duration },
+    /// Comes before the first batch in these partitions, and begins a transaction if none is open.
+    Add { producer: ProducerEpoch, partitions: Vec<PartitionRef> },
+    /// A client that keeps its epoch needs `first_offsets`: where the transaction has begun in each partition that has
+    /// a batch of it.
+    End { producer: ProducerEpoch, outcome: Outcome, first_offsets: Option<Vec<(PartitionRef, Offset)>> },
+}
+
+/// The reply to a [`Call`].
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Reply {
+    Begun(TransactionId),
+    /// The step may append, with the first sequence of each batch.
+    Granted {
+        sequences: Vec<i32>,
+        time_left: Duration,
+    },
+    Stepped {
+        results: String,
+        durability: Durability,
+    },
+    Ended(Ended),
+    Claimed {
+        epoch: i64,
+    },
+    Producer(ProducerEpoch),
+    Orphans {
+        orphans: Vec<OpenInPartition>,
+        coordinator_epoch: LeaderEpoch,
+    },
+    Described(Vec<TransactionDescription>),
+    Usage(Vec<OwnerUsage>),
+    /// An earlier request was in the way. The call has waited for it, and has to be repeated.
+    Busy,
+    Done,
+}
+
+/// How a transaction begins.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Begin {
+    pub(crate) access: Access,
+    pub(crate) name: Option<NamedProducer>,
+    pub(crate) timeout: Duration,
+    pub(crate) key: Option<RequestKey>,
+    /// The only step of a single request.
+    pub(crate) write: Option<Write>,
+}
+
+/// One holder of a transactional id.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NamedProducer {
+    /// The name.
+    pub id: TransactionalId,
+    /// The result of [`crate::Gateway::claim_transactional_id`].
+    pub epoch: i64,
+}
+
+/// The hashes of a caller's `Idempotency-Key` and of its request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RequestKey {
+    pub(crate) id: i64,
+    pub(crate) content: i32,
+}
+
+/// A caller, and the transactions that it may use.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Access {
+    /// `None` without an account.
+    pub(crate) caller: Option<Principal>,
+    /// A hash of the scope of its token. Ids can be guessed, so it reaches only what was begun with the same scope.
+    pub(crate) scope: Option<i64>,
+    /// Whether it also reaches the transactions of others.
+    pub(crate) reaches_all: bool,
+}
+
+impl Access {
+    pub(super) fn is_owner(&self, owner: Option<&Principal>) -> bool {
+        self.caller.as_ref() == owner
+    }
+
+    pub(super) fn allows(&self, owner: Option<&Principal>, scope: Option<i64>) -> bool {
+        self.reaches_all || (self.is_owner(owner) && self.scope.is_none_or(|own| scope == Some(own)))
+    }
+}
+
+/// What a step is about to append.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Write {
+    /// Tells a repeated call from the call of a repeated request.
+    pub(crate) attempt: u64,
+    /// A hash of the request.
+    pub(crate) content: i32,
+    /// The node that appends, and the metadata entry that has put it online.
+    pub(crate) node: NodeId,
+    pub(crate) online_since: Option<u64>,
+    pub(crate) batches: Vec<PlannedBatch>,
+    pub(crate) offsets: Option<PlannedOffsets>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct PlannedBatch {
+    pub(crate) of: PartitionRef,
+    pub(crate) records: u32,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct PlannedOffsets {
+    /// The group's partition of `__consumer_offsets`.
+    pub(crate) of: PartitionRef,
+    pub(crate) group: GroupId,
+}
+
+impl Write {
+    /// The first sequence of each batch, if the partitions go on at `next`.
+    pub(crate) fn sequences(&self, next: impl Fn(&PartitionRef) -> i32) -> Vec<i32> {
+        let mut reached = HashMap::new();
+        let mut sequences = Vec::new();
+        for PlannedBatch { of, records } in &self.batches {
+            let sequence = reached.entry(of).or_insert_with(|| next(of));
+            sequences.push(*sequence);
+            *sequence = sequence_after(*sequence, *records);
+        }
+        sequences
+    }
+
+    /// The most that its results take: two numbers and a timestamp for each record, as text.
+    pub(super) fn result_bytes(&self) -> usize {
+        self.batches.iter().map(|batch| 32 * batch.records as usize).sum()
+    }
+
+    pub(super) fn partitions(&self) -> impl Iterator<Item = &PartitionRef> {
+        self.batches.iter().map(|batch| &batch.of).chain(self.offsets.iter().map(|offsets| &offsets.of))
+    }
+}
+
+/// A step whose appends are all acknowledged.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Written {
+    /// The offsets of each batch.
+    pub(crate) offsets: Vec<Range<Offset>>,
+    pub(crate) durability: Durability,
+    /// What a repeated request gets. Only the gateway reads it.
+    pub(crate) results: String,
+}
+
+/// A transaction that is decided.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Ended {
+    pub(crate) id: TransactionId,
+    pub(crate) owner: Option<Principal>,
+    pub(crate) name: Option<TransactionalId>,
+    /// `None` if it is committed.
+    pub(crate) reason: Option<AbortReason>,
+    pub(crate) steps: u32,
+    pub(crate) is_visible: bool,
+    pub(crate) durability: Durability,
+    pub(crate) key: Option<RequestKey>,
+    /// Empty without a key.
+    pub(crate) results: String,
+    /// How long the outcomes of its owner are remembered.
+    pub(crate) window_ms: i64,
+}
+
+/// A transaction that has batches and no marker in a partition.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct OpenInPartition {
+    pub(crate) of: PartitionRef,
+    pub(crate) producer: ProducerEpoch,
+    pub(crate) first_offset: Offset,
+}
+
+/// The bytes that an owner has, and may have, in one coordinator.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct OwnerUsage {
+    pub(crate) owner: Principal,
+    pub(crate) used: usize,
+    pub(crate) limit: usize,
+}
+
+/// The state of a transaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TransactionState {
+    /// It takes steps.
+    Open,
+    /// Its commit is decided, and a partition lacks the marker.
+    Committing,
+    /// Its abort is decided, and a partition lacks the marker.
+    Aborting,
+    /// All partitions have its commit marker.
+    Committed,
+    /// No reader gets its records.
+    Aborted,
+}
+
+/// A transaction, for its caller and for administrators.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TransactionDescription {
+    /// Its id, which has the time of its begin.
+    pub id: TransactionId,
+    /// Its state.
+    pub state: TransactionState,
+    /// Why it is aborted.
+    pub reason: Option<AbortReason>,
+    /// The name under which it runs.
+    pub transactional_id: Option<TransactionalId>,
+    /// The user that has begun it; `None` without accounts.
+    pub caller: Option<Principal>,
+    /// Its deadline, while it is open.
+    pub expires_at: Option<Timestamp>,
+    /// The time since its begin.
+    pub age: Duration,
+    /// The number of the steps that are written.
+    pub steps: u32,
+    /// The partitions to which it writes records.
+    pub partitions: Vec<TransactionPartition>,
+    /// The groups whose offsets it commits.
+    pub groups: Vec<GroupId>,
+}
+
+/// A partition of a transaction.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TransactionPartition {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// The offset of the transaction's first record, once that is acknowledged.
+    pub first_offset: Option<Offset>,
+}

@@ -1,0 +1,91 @@
+//! Sends the markers of decided transactions to their partitions.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, join_all};
+use tidegate_types::Offset;
+use tokio::time::timeout;
+
+use super::calls::Call;
+use super::decisions::Ending;
+use crate::append::{Marker, MarkerReceipt};
+use crate::coordinator::Coordinators;
+use crate::error::{AbortReason, Error};
+use crate::forward::{Leaders, PartitionRef, Retry};
+use crate::groups::{GroupCall, GroupCoordinator, GroupReply, OFFSETS_TOPIC};
+use crate::metadata::quorum::MetadataQuorum;
+
+/// How long the markers of an abort are sent.
+const ABORT_WAIT: Duration = Duration::from_secs(1);
+
+/// The way of markers to all partitions.
+#[derive(Debug, Clone)]
+pub(crate) struct MarkerSender {
+    leaders: Arc<Leaders>,
+    groups: Arc<Coordinators<GroupCoordinator>>,
+    quorum: Arc<dyn MetadataQuorum>,
+}
+
+impl MarkerSender {
+    pub(crate) fn new(
+        leaders: Arc<Leaders>,
+        groups: Arc<Coordinators<GroupCoordinator>>,
+        quorum: Arc<dyn MetadataQuorum>,
+    ) -> Self {
+        Self { leaders, groups, quorum }
+    }
+
+    /// Carries out the effects of a coordinator.
+    pub(crate) fn into_runner(self) -> impl Fn(Ending) -> BoxFuture<'static, Call> {
+        move |ending| self.clone().carry_out(ending).boxed()
+    }
+
+    /// Makes one attempt. The receipt says whether the partition's readers get the records below `visible_at`.
+    pub(crate) async fn send(
+        &self,
+        of: &PartitionRef,
+        marker: Marker,
+        visible_at: Option<Offset>,
+    ) -> Result<MarkerReceipt, Error> {
+        if of.topic.as_str() != OFFSETS_TOPIC {
+            return self.leaders.end_transaction(of, marker, visible_at).await;
+        }
+        // Its coordinator is the only writer of that partition.
+        let reply = self.groups.call_once(of, GroupCall::EndTransaction { marker }).await?;
+        Ok(MarkerReceipt { has_ended: matches!(reply, GroupReply::TransactionEnded(true)), is_visible: true })
+    }
+
+    /// Sends a marker until it is acknowledged, or its topic is deleted. Returns whether the records are visible.
+    ///
+    /// With old metadata, a commit can miss a new topic, or reach a replaced leader that has never seen the batches.
+    /// So a commit that ends nothing counts only with current metadata.
+    pub(crate) async fn deliver(&self, of: &PartitionRef, marker: Marker, visible_at: Option<Offset>) -> bool {
+        let mut retry = Retry::new();
+        let mut may_end_nothing = marker.may_be_lost();
+        loop {
+            match self.send(of, marker, visible_at).await {
+                Ok(receipt) if receipt.has_ended || may_end_nothing => return receipt.is_visible,
+                Err(Error::TopicNotFound(_)) if may_end_nothing => return true,
+                Ok(_) | Err(Error::TopicNotFound(_)) => may_end_nothing = self.quorum.barrier().await.is_ok(),
+                Err(error) => tracing::debug!(partition = %of.name(), %error, "a marker is sent again"),
+            }
+            retry.pause(&self.leaders).await;
+        }
+    }
+
+    async fn carry_out(self, Ending { id, reason, markers }: Ending) -> Call {
+        let deliveries = Vec::from_iter(markers.iter().map(|it| self.deliver(&it.of, it.marker, it.visible_at)));
+        let delivered = join_all(deliveries).map(|are_visible| !are_visible.contains(&false));
+
+        // One offline partition must not keep names and keys busy.
+        let may_give_up = markers.iter().all(|it| it.marker.may_be_lost());
+        let is_visible =
+            if may_give_up { timeout(ABORT_WAIT, delivered).await.unwrap_or(false) } else { delivered.await };
+
+        let outcome = reason.map_or("committed", AbortReason::as_str);
+        metrics::counter!("tidegate_transactions_total", "outcome" => outcome).increment(1);
+        Call::Marked { id, is_visible }
+    }
+}

@@ -1,0 +1,38 @@
+//! The coordinator of transactions (`docs/decisions/transactions.md`).
+//!
+//! ```text
+//!   begin, steps          commit or abort                 all markers are acknowledged
+//!   ───────────> Open ─────────────────────> Ending ──────────────────────────────────> Ended
+//!   no record             `Prepare…`: the decision        `Complete…`, with the next write
+//! ```
+//!
+//! A transaction without a record is aborted. Only Kafka's clients record an open one.
+//!
+//! | file | subject |
+//! |---|---|
+//! | [`calls`] | the calls and their replies |
+//! | [`state`], [`log_record`] | a producer with its last transaction; its record |
+//! | [`producers`], [`outcomes`] | all producers with their limits; ended transactions, for repeated requests |
+//! | [`decisions`] | the pure rules |
+//! | [`machine`], [`markers`] | the rules on the host of coordinators; sending markers |
+
+mod calls;
+mod decisions;
+mod log_record;
+mod machine;
+mod markers;
+mod outcomes;
+mod producers;
+mod state;
+
+pub(crate) use self::calls::{
+    Access, Begin, Call, Ended, OpenInPartition, OwnerUsage, PlannedBatch, PlannedOffsets, Reply, RequestKey, Write,
+    Written,
+};
+pub use self::calls::{NamedProducer, TransactionDescription, TransactionPartition, TransactionState};
+pub(crate) use self::machine::{TRANSACTIONS_TOPIC, TransactionCoordinator};
+pub(crate) use self::markers::MarkerSender;
+pub(crate) use self::state::PARTITIONS_MAX;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,242 @@
+//! Single stories: deadlines, epochs, limits, and what a replay keeps.
+
+use tidegate_types::{ErrorCode, Outcome, ProducerEpoch, TransactionId};
+
+use super::*;
+use crate::error::{AbortReason, TransactionError};
+use crate::security::principal::Principal;
+use crate::transactions::calls::{Ended, NamedProducer, Reply};
+use crate::transactions::log_record::{decode, encode};
+use crate::transactions::outcomes::WINDOW;
+use crate::transactions::state::LAST_EPOCH;
+
+impl Coordinator {
+    /// Makes a call, and acknowledges all markers.
+    fn ask(&mut self, call: Call) -> Result<Reply, Error> {
+        let result = self.call(call);
+        for ending in std::mem::take(&mut self.machine.endings) {
+            self.call(Call::Marked { id: ending.id, is_visible: true }).unwrap();
+        }
+        Ok(result?.reply)
+    }
+
+    fn begin(&mut self, begin: Begin) -> TransactionId {
+        match self.ask(Call::Begin(begin)) {
+            Ok(Reply::Begun(id)) => id,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn execute(&mut self, begin: Begin, results: &str) -> Ended {
+        let id = self.begin(begin);
+        match self.ask(Call::EndStep { id, attempt: 0, written: Some(written(results)) }) {
+            Ok(Reply::Ended(ended)) => ended,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn commit(&mut self, id: TransactionId) -> Result<(), TransactionError> {
+        match self.ask(Call::Commit { id, access: CALLER, steps: 0 }) {
+            Ok(Reply::Ended(_)) => Ok(()),
+            Err(Error::Transaction(error)) => Err(error),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn results_of(&mut self, key: i64) -> Option<String> {
+        let reply = self.ask(Call::FindKey { key: RequestKey { id: key, content: 0 } }).unwrap();
+        if let Reply::Ended(ended) = reply { Some(ended.results) } else { None }
+    }
+
+    fn claim(&mut self) -> Begin {
+        let Ok(Reply::Claimed { epoch }) = self.ask(Call::Claim { name: name(), owner: None }) else { panic!() };
+        Begin { name: Some(NamedProducer { id: name(), epoch }), ..long() }
+    }
+
+    fn kafka(&mut self, call: KafkaCall) -> Result<ProducerEpoch, ErrorCode> {
+        match self.ask(kafka(call.clone())).map_err(|error| error.code())? {
+            Reply::Producer(producer) => Ok(producer),
+            _ => self.kafka(call),
+        }
+    }
+
+    fn wait(&mut self, time: Duration) {
+        self.now += time;
+        self.wall = self.wall.after(time);
+    }
+}
+
+const INIT: KafkaCall = KafkaCall::Init { owner: None, timeout: TIMEOUT };
+
+fn of(user: &str, begin: Begin) -> Begin {
+    Begin { access: Access { caller: Principal::user(user), ..CALLER }, ..begin }
+}
+
+fn add(producer: ProducerEpoch) -> KafkaCall {
+    KafkaCall::Add { producer, partitions: vec![partition(0)] }
+}
+
+fn end(producer: ProducerEpoch) -> KafkaCall {
+    KafkaCall::End { producer, outcome: Outcome::Commit, first_offsets: None }
+}
+
+/// No timer has run in between, and the wall clock does not count.
+#[test]
+fn a_commit_after_the_deadline_fails() {
+    let mut coordinator = Coordinator::new();
+    let [early, late] = [(); 2].map(|()| coordinator.begin(long()));
+    coordinator.wall = coordinator.wall.after(100 * TIMEOUT);
+    assert_eq!(coordinator.commit(early), Ok(()));
+
+    coordinator.now += TIMEOUT;
+    assert_eq!(coordinator.commit(late), Err(TransactionError::Aborted(AbortReason::Timeout)));
+}
+
+/// This also holds if the wall clock stands still.
+#[test]
+fn a_forgotten_commit_is_never_called_aborted() {
+    let mut coordinator = Coordinator::new();
+    let single = coordinator.execute(Begin { key: None, ..keyed(0, 0) }, "").id;
+    let committed = coordinator.begin(long());
+    coordinator.commit(committed).unwrap();
+    coordinator.execute(keyed(1, 0), "");
+    let lost = coordinator.begin(long());
+
+    coordinator.fail_over();
+    assert_eq!(coordinator.commit(single), Err(TransactionError::NotFound));
+    assert_eq!(coordinator.commit(committed), Ok(()));
+    assert_eq!(coordinator.commit(lost), Err(TransactionError::Aborted(AbortReason::CoordinatorChanged)));
+
+    coordinator.now += WINDOW;
+    assert_eq!(coordinator.commit(committed), Err(TransactionError::NotFound));
+}
+
+/// The second decision has no `Complete` record yet. The next coordinator's clock is far ahead.
+#[test]
+fn keys_outlast_a_failover_and_end_with_their_window() {
+    let mut coordinator = Coordinator::new();
+    coordinator.execute(keyed(1, 0), "one");
+    coordinator.execute(keyed(2, 0), "two");
+    coordinator.wall = coordinator.wall.after(10 * WINDOW);
+    coordinator.fail_over();
+    assert_eq!([2, 1].map(|key| coordinator.results_of(key).unwrap()), ["two", "one"]);
+
+    let other = Begin { key: Some(RequestKey { id: 1, content: 5 }), ..keyed(1, 0) };
+    assert_eq!(coordinator.ask(Call::Begin(other)).unwrap_err().code(), ErrorCode::IdempotencyKeyReused);
+    coordinator.wait(WINDOW);
+    assert_eq!(coordinator.results_of(1), None);
+}
+
+#[test]
+fn one_user_takes_neither_the_keys_nor_the_room_of_another() {
+    let mut coordinator = Coordinator::new();
+    coordinator.execute(of("quiet", keyed(0, 0)), "kept");
+    let large = "x".repeat(1 << 20);
+    let windows = Vec::from_iter((1..=9).map(|key| coordinator.execute(of("loud", keyed(key, 0)), &large).window_ms));
+    assert_eq!((windows[0], windows[8]), (600_000, 0));
+    assert_eq!([0, 1, 9].map(|key| coordinator.results_of(key).is_some()), [true, false, true]);
+
+    assert_eq!((0..200).filter(|_| coordinator.ask(Call::Begin(of("loud", long()))).is_ok()).count(), 100);
+    let claim = |number: u32| Call::Claim {
+        name: TransactionalId::new(&number.to_string()).unwrap(),
+        owner: Principal::user("loud"),
+    };
+    assert!((0..10_000).any(|number| coordinator.ask(claim(number)).is_err()));
+    coordinator.begin(of("quiet", long()));
+}
+
+/// Each of these may have left batches with the slot's producer id.
+#[test]
+fn an_id_is_not_used_again_after_an_unknown_write_or_a_failover() {
+    let mut coordinator = Coordinator::new();
+    let mut fail = |is_settled| {
+        let id = coordinator.begin(keyed(1, 0));
+        coordinator.ask(Call::FailStep { id, is_settled }).unwrap();
+        id.producer
+    };
+    let [first, second, third] = [true, false, true].map(&mut fail);
+    assert_eq!(second, ProducerEpoch { epoch: 1, ..first });
+    assert_ne!(third.id, first.id);
+
+    coordinator.fail_over();
+    coordinator.ask(Call::Usage).unwrap();
+    assert_ne!(coordinator.begin(long()).producer.id, third.id);
+}
+
+#[test]
+fn a_new_holder_fences_the_old_one_for_good() {
+    let mut coordinator = Coordinator::new();
+    let old = coordinator.claim();
+    let open = coordinator.begin(old.clone());
+    let new = coordinator.claim();
+    coordinator.fail_over();
+    assert_eq!(coordinator.commit(open), Err(TransactionError::Aborted(AbortReason::Fenced)));
+    assert_eq!(coordinator.ask(Call::Begin(old.clone())).unwrap_err().code(), ErrorCode::ProducerFenced);
+
+    // The name expires, and is claimed again.
+    coordinator.wait(Duration::from_secs(8 * 24 * 3_600));
+    assert_eq!(coordinator.ask(Call::Begin(new)).unwrap_err().code(), ErrorCode::ProducerFenced);
+    coordinator.claim();
+    assert_eq!(coordinator.ask(Call::Begin(old)).unwrap_err().code(), ErrorCode::ProducerFenced);
+}
+
+#[test]
+fn a_transaction_of_kafka_outlasts_a_failover_until_its_deadline() {
+    let mut coordinator = Coordinator::new();
+    let mut producer = coordinator.kafka(INIT).unwrap();
+    for (second_wait, error) in [(TIMEOUT / 4, None), (TIMEOUT / 2, Some(ErrorCode::TransactionAborted))] {
+        coordinator.kafka(add(producer)).unwrap();
+        coordinator.wait(TIMEOUT / 2);
+        coordinator.fail_over();
+        coordinator.wait(second_wait);
+        assert_eq!(coordinator.kafka(end(producer)).err(), error);
+        producer.epoch += 1;
+    }
+
+    coordinator.kafka(add(producer)).unwrap();
+    coordinator.kafka(INIT).unwrap();
+    assert_eq!(coordinator.kafka(end(producer)), Err(ErrorCode::ProducerFenced));
+}
+
+/// Each commit is repeated after a failover. All records are read as they were written, and no part of one is.
+#[test]
+fn the_last_epoch_is_followed_by_a_new_id() {
+    let mut coordinator = Coordinator::new();
+    let first = ProducerEpoch { epoch: 32_760, ..coordinator.kafka(INIT).unwrap() };
+    coordinator.log[0].value.as_mut().unwrap()[10..12].copy_from_slice(&first.epoch.to_be_bytes());
+    coordinator.fail_over();
+
+    let mut producer = first;
+    for _ in first.epoch..=LAST_EPOCH {
+        coordinator.kafka(add(producer)).unwrap();
+        let next = coordinator.kafka(end(producer)).unwrap();
+        for _ in 0..2 {
+            coordinator.fail_over();
+            assert_eq!([(); 2].map(|()| coordinator.kafka(end(producer))), [Ok(next); 2]);
+        }
+        producer = next;
+    }
+    assert!(producer.id != first.id && producer.epoch == 0, "{producer:?}");
+
+    coordinator.execute(of("u", keyed(1, 0)), "results");
+    for LogRecord { key, value } in &coordinator.log {
+        let (name, producer) = decode(key, value.as_deref()).unwrap();
+        assert_eq!(encode(name.as_str(), producer.as_ref()).value, *value);
+        assert!(value.iter().all(|value| (0..value.len()).all(|end| decode(key, Some(&value[..end])).is_err())));
+    }
+}
+
+/// The end of no step is reported.
+#[test]
+fn steps_have_a_limit_on_their_results_and_on_their_time() {
+    let mut coordinator = Coordinator::new();
+    let ids = [(); 50].map(|()| coordinator.begin(Begin { timeout: 2 * TIMEOUT, ..long() }));
+    let mut large = write(0);
+    large.batches[0].records = 10_000;
+    let step = |id| Call::BeginStep { id, access: CALLER, number: 0, write: large.clone() };
+    assert!(ids.iter().any(|id| coordinator.ask(step(*id)).is_err()));
+
+    coordinator.wait(TIMEOUT);
+    assert_eq!(coordinator.commit(ids[0]), Err(TransactionError::Aborted(AbortReason::Timeout)));
+    assert_eq!(coordinator.commit(ids[49]), Ok(()));
+}

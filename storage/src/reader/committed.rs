@@ -1,0 +1,207 @@
+//! Reading a log without its aborted transactions.
+
+use std::ops::{ControlFlow, Range};
+
+use bytes::Bytes;
+use tidegate_types::{BatchHeader, Offset, StoredBatch};
+
+use super::LogReader;
+use super::file_range::{FileRange, Located};
+use super::window::{ReadMode, ReadResult};
+use crate::Error;
+use crate::transactions::{AbortedBatches, AbortedList, AbortedTransaction, OpenTransaction, StableEnds, end_of};
+
+/// The most ranges in one result. Sending each takes a system call.
+const RANGES_MAX: usize = 1024;
+/// The most offsets whose headers [`LogReader::tail`] holds at a time.
+const TAIL_OFFSETS_MAX: u64 = 1 << 14;
+/// About the most headers that [`LogReader::tail`] reads. Any reader can make it run, and none can cancel it.
+const TAIL_BATCHES_MAX: usize = 1 << 15;
+
+/// Which records of transactions a reader gets.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Isolation {
+    /// Only committed ones.
+    #[default]
+    Committed,
+    /// Also those of open and aborted transactions.
+    Uncommitted,
+}
+
+impl LogReader {
+    /// The ends for readers of committed records, between the log start and `high_watermark`. Markers below the high
+    /// watermark that the node has saved may also count for a lower one.
+    pub fn stable_ends(&self, high_watermark: Offset) -> StableEnds {
+        let ends = self.shared.transactions.read().stable_ends(high_watermark);
+        let start = self.log_start().min(high_watermark);
+        StableEnds { last_stable: ends.last_stable.max(start), records_end: ends.records_end.max(start) }
+    }
+
+    /// The transactions without a marker in the log, oldest first.
+    pub fn open_transactions(&self) -> Vec<OpenTransaction> {
+        self.shared.transactions.read().all_open().collect()
+    }
+
+    /// The aborted transactions that may have a batch in `offsets`, in the order of their markers. A reader asks
+    /// before it reads the batches, because compaction removes both.
+    pub fn aborted(&self, offsets: Range<Offset>) -> Vec<AbortedTransaction> {
+        self.shared.outcomes().aborted.overlapping(offsets)
+    }
+
+    /// As [`LogReader::read`], without aborted batches, and never beyond the start of an open transaction. Markers
+    /// stay. The next offset may advance although there are no bytes.
+    ///
+    /// # Errors
+    /// As [`LogReader::read`].
+    pub fn read_committed(
+        &self,
+        start: Offset,
+        upper: Offset,
+        max_bytes: usize,
+        mode: ReadMode,
+    ) -> Result<ReadResult, Error> {
+        self.shared.read_decided(|outcomes| {
+            let mut found = self.read(start, upper.min(outcomes.decided_end), max_bytes, mode)?;
+            if let ReadResult::Batches { bytes, next_offset } = &mut found {
+                remove_aborted(bytes, &outcomes.aborted.batches_in(start..*next_offset));
+            }
+            Ok(found)
+        })
+    }
+
+    /// As [`LogReader::locate`], for the batches of [`LogReader::read_committed`]. If some may be aborted, it reads all
+    /// headers.
+    ///
+    /// # Errors
+    /// As [`LogReader::locate`].
+    pub fn locate_committed(
+        &self,
+        start: Offset,
+        upper: Offset,
+        max_bytes: usize,
+        mode: ReadMode,
+    ) -> Result<Located, Error> {
+        self.shared.read_decided(|outcomes| {
+            let found = self.locate(start, upper.min(outcomes.decided_end), max_bytes, mode)?;
+            let Located::Ranges { next_offset, .. } = found else { return Ok(found) };
+            let aborted = outcomes.aborted.batches_in(start..next_offset);
+            if aborted.is_empty() { Ok(found) } else { self.locate_without(&aborted, start..next_offset, mode) }
+        })
+    }
+
+    fn locate_without(
+        &self,
+        aborted: &AbortedBatches,
+        offsets: Range<Offset>,
+        mode: ReadMode,
+    ) -> Result<Located, Error> {
+        let mut ranges: Vec<FileRange> = Vec::new();
+        let mut next_offset = offsets.end;
+        let is_read = self.each_header(offsets.clone(), mode, |header, place| {
+            if !aborted.contains(header) && !ranges.last_mut().is_some_and(|last| last.join(&place)) {
+                ranges.push(place);
+            }
+            next_offset = end_of(header);
+            if ranges.len() < RANGES_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+
+        if offsets.start < self.log_start() {
+            return Ok(Located::Trimmed);
+        }
+        Ok(if is_read { Located::Ranges { ranges, next_offset } } else { Located::WouldBlock })
+    }
+
+    /// Whether the log has had a transaction.
+    pub fn has_transactions(&self) -> bool {
+        self.shared.transactions.read().is_used()
+    }
+
+    /// The offset from which the log has `count` records below `end`, without markers and aborted records; the log
+    /// start if it has fewer. Waits for the disk: compaction and restores leave offsets without records in any log.
+    /// Before the last 32,768 batches, each offset counts as a record.
+    ///
+    /// # Errors
+    /// As [`LogReader::read`].
+    pub fn tail(&self, count: u64, end: Offset) -> Result<Offset, Error> {
+        let mut start = end.saturating_sub(count);
+        if count > 0 && start > self.log_start() {
+            start = self.shared.read_decided(|outcomes| self.count_back(&outcomes.aborted, count, end))?;
+        }
+        Ok(start.max(self.log_start()))
+    }
+
+    fn count_back(&self, aborted: &AbortedList, mut count: u64, mut end: Offset) -> Result<Offset, Error> {
+        let mut width = count.min(TAIL_OFFSETS_MAX);
+        let mut headers = 0;
+        while end > self.log_start() && headers < TAIL_BATCHES_MAX {
+            // Only a gap is passed in wider steps.
+            let is_wide = width > TAIL_OFFSETS_MAX;
+            let mut is_gap = true;
+            let mut start = end.saturating_sub(width);
+            let aborted = aborted.batches_in(start..end);
+            let mut batches = Vec::new();
+            self.each_header(start..end, ReadMode::Blocking, |header, place| {
+                start = start.min(header.first_offset());
+                batches.extend((!aborted.hides(header)).then_some((*header, place)));
+                headers += 1;
+                is_gap = false;
+                if is_wide { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            })?;
+
+            width = width.saturating_mul(2).min(if is_gap { Offset::MAX.get() } else { TAIL_OFFSETS_MAX });
+            if is_wide && !is_gap {
+                continue;
+            }
+
+            for (header, place) in batches.iter().rev() {
+                let records = u64::from(header.record_count.unsigned_abs());
+                if records < count && end_of(header) <= end {
+                    count -= records;
+                    continue;
+                }
+
+                let offsets = record_offsets(header, place);
+                for offset in offsets.into_iter().rev().filter(|offset| *offset < end) {
+                    count -= 1;
+                    if count == 0 {
+                        return Ok(offset);
+                    }
+                }
+            }
+            end = start;
+        }
+        Ok(end.saturating_sub(count))
+    }
+}
+
+/// The offsets of a batch's records. Only a compacted batch is read for them. If that fails, its first offsets count:
+/// the reader then begins in the batch or before it, and gets the error.
+fn record_offsets(header: &BatchHeader, place: &FileRange) -> Vec<Offset> {
+    let read = || {
+        let records = StoredBatch::parse(&place.read().ok()?.into()).ok()?.records().ok()?;
+        records.iter().map(|record| record.ok().map(|record| record.offset)).collect()
+    };
+    let first = header.first_offset();
+    let count = u64::from(header.record_count.unsigned_abs()).min(end_of(header).since(first));
+    let stored = if header.record_count <= header.last_offset_delta { read() } else { None };
+    stored.unwrap_or_else(|| (0..count).filter_map(|delta| first.checked_add(delta)).collect())
+}
+
+/// `bytes` are whole batches whose headers were checked.
+fn remove_aborted(bytes: &mut Bytes, aborted: &AbortedBatches) {
+    if aborted.is_empty() {
+        return;
+    }
+
+    let mut kept = Vec::with_capacity(bytes.len());
+    let mut rest = &bytes[..];
+    while let Ok(header) = BatchHeader::parse(rest) {
+        let (batch, later) = rest.split_at(header.total_bytes());
+        if !aborted.contains(&header) {
+            kept.extend_from_slice(batch);
+        }
+        rest = later;
+    }
+    // Callers count the length as their memory.
+    *bytes = kept.into_boxed_slice().into();
+}

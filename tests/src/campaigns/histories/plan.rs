@@ -1,0 +1,107 @@
+//! The settings of a run, the cluster that they need, and the order of its events.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+
+use super::events::{Event, Load, Scene, TABLE};
+use crate::clock::WallClock;
+use crate::disk::Disk;
+use crate::nodes::{Addresses, Nodes};
+use crate::proxy::Random;
+
+/// What a run does. Each round has each event once. The seed chooses their order and their nodes.
+#[derive(Debug, Clone)]
+pub struct Plan {
+    pub events: Vec<Event>,
+    pub rounds: usize,
+    /// No event begins after this time.
+    pub duration: Duration,
+    /// The usual duration of the faults that the cluster need not overcome. A follower may lag for two thirds of it.
+    pub hold: Duration,
+    pub seed: u64,
+    /// The number of nodes. All are voters.
+    pub nodes: u8,
+    /// Whether the cluster needs credentials.
+    pub has_accounts: bool,
+    /// Whether the history and the logs are also kept after a success.
+    pub keeps_files: bool,
+}
+
+impl Plan {
+    /// One round. Its `hold` leaves the nodes their default settings.
+    pub fn once(events: &[Event]) -> Self {
+        Self {
+            events: events.to_vec(),
+            rounds: 1,
+            duration: Duration::MAX,
+            hold: Duration::from_secs(15),
+            seed: 1,
+            nodes: 3,
+            has_accounts: false,
+            keeps_files: false,
+        }
+    }
+
+    /// Starts the nodes with the links, disks and compacted topic that the events need.
+    pub(super) fn start<C: Load>(
+        &self,
+        mut nodes: Nodes,
+        clients: impl FnOnce(Addresses) -> Arc<C>,
+    ) -> anyhow::Result<Scene<C>> {
+        if self.events.iter().any(|event| event.needs_links()) {
+            nodes = nodes.with_links()?;
+        }
+        nodes.set_all("replica.lag.time.max.ms", &(self.hold * 2 / 3).as_millis().to_string());
+        nodes.set_all("log.cleaner.backoff.ms", "500").set_all("log.scan.backoff.ms", "1000");
+        let wants_images = self.events.iter().any(|event| event.needs_images() || *event == Event::Combined);
+        let disks = wants_images.then(|| Disk::for_nodes(&mut nodes, self.nodes)).flatten().unwrap_or_default();
+        if self.has_accounts { nodes.start_with_accounts() } else { nodes.start_all() }?;
+
+        let mut scene = Scene {
+            stall: None,
+            clients: clients(nodes.at),
+            nodes,
+            node_count: self.nodes,
+            disks,
+            random: Random::new(self.seed),
+            hold: self.hold,
+            journal: Vec::new(),
+            events_done: 0,
+            moving: String::new(),
+        };
+        let compacted = json!({
+            "cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0",
+            "delete.retention.ms": "3000", "segment.ms": "1000"
+        });
+        let table = json!({"partitions": 1, "replication_factor": self.nodes, "config": compacted});
+        scene.must(1, "PUT", &format!("/v1/topics/{TABLE}"), &table)?;
+        scene.same_tables()?;
+        Ok(scene)
+    }
+
+    /// The events that this machine cannot do.
+    pub(super) fn skipped<C>(&self, scene: &Scene<C>) -> Vec<Event> {
+        let is_skipped = |event: &Event| {
+            event.needs_images() && scene.disks.is_empty() || *event == Event::ClockJump && WallClock::new().is_err()
+        };
+        self.events.iter().copied().filter(is_skipped).collect()
+    }
+
+    /// The other events, until the rounds or the time are over. The time counts from this call.
+    pub(super) fn schedule<C>(&self, scene: &Scene<C>) -> impl Iterator<Item = Event> + use<C> {
+        let skipped = self.skipped(scene);
+        let mut events = Vec::from_iter(self.events.iter().copied().filter(|event| !skipped.contains(event)));
+        let mut random = Random::stream(self.seed, 0);
+        let duration = self.duration;
+        let begun = Instant::now();
+
+        (0..events.len().saturating_mul(self.rounds)).take_while(move |_| begun.elapsed() < duration).map(move |step| {
+            let index = step % events.len();
+            let chosen = random.within(index..events.len());
+            events.swap(index, chosen);
+            events[index]
+        })
+    }
+}

@@ -1,0 +1,13 @@
+// The transactions that have not ended.
+
+import { queryOptions } from '@tanstack/react-query';
+import { call, listTransactions, type ListTransactionsResponse } from '../api';
+
+export type Transaction = ListTransactionsResponse['items'][number];
+
+/** One page has the oldest ones, and readers wait for those. */
+export const transactionsQuery = (topic?: string) =>
+  queryOptions({
+    queryKey: ['transactions', topic],
+    queryFn: () => call(listTransactions({ query: { topic, limit: 1_000 } })),
+  });
