@@ -96,6 +96,8 @@ def warm_brokers(stack):
         brokers.append(Kafka("Kafka, defaults", stack, client, PORT + 120, broker_backoff_ms=20, client_backoff_ms=100))
 
     for broker in reversed(brokers):
+        # The first run creates all producers.
+        broker.run(MOST_CLIENTS, 1)
         # With short backoffs, many clients mostly repeat their requests, and leave the compiler no processor.
         clients = 2 if broker is brokers[0] else MOST_CLIENTS
         rates = [broker.run(clients, 5)[0] // 5 for _ in range(0, JVM_WARM_UP_SECONDS, 5)]
