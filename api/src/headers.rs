@@ -1,6 +1,6 @@
 //! Names of headers and media types that several modules use.
 
-use axum::http::{HeaderMap, HeaderName};
+use axum::http::{HeaderMap, HeaderName, HeaderValue};
 
 /// The media type of problems.
 pub(crate) const PROBLEM_JSON: &str = "application/problem+json";
@@ -22,4 +22,9 @@ pub(crate) const PRODUCER_RECEIVED_SEQ: HeaderName = HeaderName::from_static("pr
 /// do not have.
 pub(crate) fn has_any(headers: &HeaderMap, names: &[HeaderName]) -> bool {
     headers.keys().any(|name| names.contains(name))
+}
+
+/// A number as the value of a header. This allocates once, and `HeaderValue::from` twice.
+pub(crate) fn number_value(number: impl itoa::Integer + Into<HeaderValue>) -> HeaderValue {
+    HeaderValue::from_str(itoa::Buffer::new().format(number)).unwrap_or_else(|_| number.into())
 }

@@ -113,7 +113,8 @@ pub struct FetchedRecords {
     pub next_offset: u64,
     /// The high watermark. Records below it are acknowledged.
     pub high_watermark: u64,
-    /// No transaction is open below this offset. `None` from a server without transactions.
+    /// No transaction is open below this offset. `None` from a server without transactions, and from a leader that
+    /// does not know its end.
     pub last_stable_offset: Option<u64>,
     /// The earliest offset.
     pub log_start_offset: u64,
@@ -133,10 +134,13 @@ pub struct FetchedBatches {
     pub next_offset: u64,
     /// The high watermark. Records below it are acknowledged.
     pub high_watermark: u64,
-    /// No transaction is open below this offset. `None` from a server without transactions.
+    /// No transaction is open below this offset. `None` from a server without transactions, and from a leader that
+    /// does not know its end.
     pub last_stable_offset: Option<u64>,
     /// The earliest offset.
     pub log_start_offset: u64,
+    /// Whether the response has no last stable offset and is not caught up. The readable records can then end anywhere.
+    pub(crate) is_end_unknown: bool,
 }
 
 impl FetchedRecords {
@@ -162,10 +166,12 @@ impl FetchedBatches {
     /// `next-offset`. Otherwise records could be skipped, or the same request repeated for ever. Only a server with
     /// transactions may go on later, after markers and aborted records below its last stable offset.
     pub(crate) fn read(answer: &Answer, start: Option<u64>) -> Result<Self, Error> {
+        let last_stable_offset = answer.header("last-stable-offset").ok();
         let fetched = Self {
             next_offset: answer.header("next-offset")?,
             high_watermark: answer.header("high-watermark")?,
-            last_stable_offset: answer.header("last-stable-offset").ok(),
+            last_stable_offset,
+            is_end_unknown: last_stable_offset.is_none() && matches!(answer.header("caught-up"), Ok(false)),
             log_start_offset: answer.header("log-start-offset")?,
             bytes: answer.body.clone(),
         };
@@ -192,8 +198,10 @@ impl FetchedBatches {
             end = Some(last + 1);
             rest = rest.slice(batch.bytes().len()..);
         }
+
+        let passable = if self.is_end_unknown { self.high_watermark } else { self.last_stable_offset.unwrap_or(0) };
         match end.or(start) {
-            Some(end) if !(end..=end.max(self.last_stable_offset.unwrap_or(0))).contains(&self.next_offset) => {
+            Some(end) if !(end..=end.max(passable)).contains(&self.next_offset) => {
                 Some(format!("it ends before offset {end} and says that it goes on at {}", self.next_offset))
             }
             _ => None,
@@ -379,6 +387,7 @@ mod tests {
             high_watermark: 100,
             last_stable_offset,
             log_start_offset: 0,
+            is_end_unknown: false,
         }
     }
 
@@ -387,6 +396,10 @@ mod tests {
     fn passed_offsets_are_stable() {
         let is_accepted = |next| fetched(batch(5, 3), next, Some(20)).contradiction(Some(5)).is_none();
         assert_eq!([7, 8, 20, 21].map(is_accepted), [false, true, true, false]);
+
+        // A leader that does not know its end names only its high watermark.
+        let unknown = |next| FetchedBatches { is_end_unknown: true, ..fetched(batch(5, 3), next, None) };
+        assert_eq!([7, 100, 101].map(|next| unknown(next).contradiction(Some(5)).is_none()), [false, true, false]);
     }
 
     /// A response is accepted only if it has complete batches in order that end at the next offset.

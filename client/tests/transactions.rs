@@ -49,6 +49,16 @@ async fn errors_cover_all_attempts() {
     }
 }
 
+/// The server remembers the key for longer than the offsets.
+#[tokio::test]
+async fn a_replay_needs_no_results() {
+    let Says::Json(status, answer) = committed() else { unreachable!() };
+    let replay = Says::With(("idempotency-replayed", "true".to_owned()), status, answer);
+    let (fake, _bodies) = server(vec![Says::End, replay]).await;
+
+    assert!(fake.client().execute(&step(), &TransactionOptions::default()).await.unwrap().produced.is_empty());
+}
+
 /// Retries end with the client's time limit.
 #[tokio::test]
 async fn retries_end() {

@@ -18,7 +18,7 @@ use crate::security::acl::{Operation, Operations, Resource, ResourceType};
 use crate::security::error::{AccessError, CredentialFault};
 use crate::security::identity::{Identity, Method, Subject};
 use crate::security::principal::Principal;
-use crate::security::quota::{self, Chain, Direction, InFlight, Meters};
+use crate::security::quota::{self, Chain, Direction, InFlight, Meters, RequestKind};
 use crate::security::revision::Revision;
 
 /// What a check needs of the node.
@@ -169,11 +169,11 @@ impl Rights {
         self.subject.writes_any(&self.acls)
     }
 
-    pub(crate) fn admit(&self, clock: &dyn Clock, holds: bool) -> Result<InFlight, AccessError> {
+    pub(crate) fn admit(&self, clock: &dyn Clock, kind: RequestKind, holds: bool) -> Result<InFlight, AccessError> {
         if self.meters.is_empty() {
             return Ok(InFlight::default());
         }
-        quota::admit(&self.meters, clock.monotonic(), holds)
+        quota::admit(&self.meters, clock.monotonic(), kind, holds)
             .map_err(|quota::Refusal { retry_after, quota }| AccessError::QuotaExceeded { quota, retry_after })
     }
 

@@ -166,7 +166,7 @@ pub const DEFINITIONS: &[MetricDefinition] = &[
     histogram("tidegate_log_fsync_seconds", &[], Unit::Seconds, "Duration of a sync of a log or of the journal; check it first if produce requests are slow."),
     histogram("tidegate_batch_records", &[], Unit::Count, "Records in a written batch."),
     counter("tidegate_cold_reads_total", &[], Unit::Count, "Reads for fetches that had to wait for the disk; each reads a page of records, or up to 1 MiB of stored batches."),
-    counter("tidegate_fetch_bytes_total", &[Label { name: "path", values: &["sendfile", "copy"] }], Unit::Bytes, "Bytes of stored batches sent by `…/batches`, by path: `sendfile` from the file to the socket in the kernel, `copy` through the node's memory (HTTP/2)."),
+    counter("tidegate_fetch_bytes_total", &[Label { name: "path", values: &["sendfile", "copy"] }], Unit::Bytes, "Bytes of stored batches sent by `…/batches`, by path: `sendfile` from the file to the socket in the kernel, `copy` through the node's memory (HTTP/2, TLS, small batches between aborted ones)."),
     // Producers and keys.
     counter("tidegate_produce_replays_total", &[], Unit::Count, "Duplicate requests, which were not written again."),
     gauge("tidegate_producers", &[], Unit::Count, "Producers whose state is stored, counted once per partition."),

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 
 use axum::http::Method;
 use percent_encoding::percent_decode_str;
-use tidegate_cluster::security::{AuditKind, Operation, Resource, ResourceType};
+use tidegate_cluster::security::{AuditKind, Operation, RequestKind, Resource, ResourceType};
 use tidegate_cluster::{Error, Gateway};
 use utoipa::openapi::OpenApi;
 
@@ -141,13 +141,14 @@ impl Need {
 pub(crate) struct Rule {
     pub(crate) need: Need,
     pub(crate) audit: Option<AuditKind>,
+    pub(crate) kind: RequestKind,
     /// The segment of the path that names the resource.
     segment: Option<usize>,
 }
 
 impl Rule {
     const fn plain(need: Need) -> Self {
-        Self { need, audit: None, segment: None }
+        Self { need, audit: None, kind: RequestKind::Ordinary, segment: None }
     }
 
     /// Whether it needs a right on the cluster.
@@ -189,9 +190,13 @@ impl Rules {
         for Endpoint { method, path: template, operation } in endpoints(document) {
             let id = operation.operation_id.as_deref().unwrap_or_default();
             let (need, audit) = Need::of(id).unwrap_or((Need::Administrator, None));
+            let kind = match id {
+                "commitTransaction" | "abortTransaction" => RequestKind::Ending,
+                _ => RequestKind::Ordinary,
+            };
             let segment =
                 template.split('/').position(|segment| matches!(segment, "{topic}" | "{group}" | "{transactional_id}"));
-            rules.entry(template.to_owned()).or_default().push((method, Rule { need, audit, segment }));
+            rules.entry(template.to_owned()).or_default().push((method, Rule { need, audit, kind, segment }));
         }
         Self(rules)
     }

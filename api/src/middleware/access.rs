@@ -142,7 +142,7 @@ impl AccessControl {
         };
         let Some(caller) = identified.map_err(|error| with_challenge(error, request.headers()))? else { return Ok(()) };
         let caller = access.caller.insert(caller);
-        access.in_flight = caller.admit(true)?;
+        access.in_flight = caller.admit(access.rule.kind, true)?;
         access.rule.check(caller, request.uri().path())?;
         metered::count_request(request.body_mut(), caller, &access.in_flight, self.state.limits().body_bytes as u64);
         Ok(())

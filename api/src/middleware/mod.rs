@@ -136,7 +136,8 @@ impl MiddlewareLayer {
                 control.audit(access, &response, context.metrics.api(), &context.uri, &context.id);
             }
             let is_over_quota = response.status() == StatusCode::TOO_MANY_REQUESTS;
-            if !response.status().is_success() || !response.extensions().is_empty() || compress::applies_to(&response) {
+            let has_ignored_fields = response.extensions().get::<IgnoredFields>().is_some();
+            if !response.status().is_success() || has_ignored_fields || compress::applies_to(&response) {
                 response = Box::pin(finish_body(response, &context)).await;
             }
             access.into_iter().for_each(|access| access.finish(&mut response, &context.method, is_over_quota));

@@ -88,9 +88,10 @@ pub(crate) struct FetchResponse {
     /// The high watermark: records below it are acknowledged.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     high_watermark: u64,
-    /// The last stable offset: no transaction is open below it. A read of committed records ends there.
-    #[schema(maximum = 9_007_199_254_740_991_i64)]
-    last_stable_offset: u64,
+    /// The last stable offset: no transaction is open below it. A read of committed records ends there. Absent while
+    /// the leader does not know the end of the partition. `high_watermark` is then only a lower bound.
+    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    last_stable_offset: Option<u64>,
     /// The partition's earliest offset.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     log_start_offset: u64,

@@ -57,7 +57,7 @@ pub(crate) async fn respond<E: Serialize>(
         if let Some(failure) = failure.filter(|_| !writer.has_progress()) {
             return Err(failure);
         }
-        let (mut out, permit) = writer.finish(read.iter().all(|(fetched, next)| *next >= fetched.end()));
+        let (mut out, permit) = writer.finish(read.iter().all(|(fetched, next)| fetched.is_caught_up(*next)));
         let end = serde_json::to_vec(&end(&read))
             .map_err(|error| Error::Internal(format!("an answer could not be written: {error}")))?;
         out.push(b',');

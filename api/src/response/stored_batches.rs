@@ -3,7 +3,7 @@
 //!
 //! The body reads 256 KiB at a time, on threads that may wait for the disk. So it works over HTTP/2 and behind any
 //! middleware. A [connection](crate::connection) that can send files takes the ranges instead ([`take_ranges`]), unless
-//! a middleware has changed the response.
+//! a middleware has changed the response, or aborted batches have left many small ranges.
 
 use std::io;
 use std::pin::Pin;
@@ -18,7 +18,7 @@ use bytes::Bytes;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use metrics::Counter;
 use tidegate_cluster::stored::Pieces;
-use tidegate_cluster::{Admission, Error, FileRanges, Permit};
+use tidegate_cluster::{Admission, Error, FileRange, FileRanges, Permit};
 use tokio::task::JoinHandle;
 
 use super::counted_body::counted;
@@ -47,7 +47,7 @@ pub(crate) fn response(headers: HeaderMap, ranges: FileRanges, in_flight: &Admis
     let is_used = Arc::clone(&body.is_used);
     let mut response = Response::new(Body::new(body));
     *response.headers_mut() = headers;
-    if ranges.can_be_sent() && ranges.bytes() > 0 {
+    if !ranges.is_scattered() && ranges.can_be_sent() && ranges.bytes() > 0 {
         response.extensions_mut().insert(UnreadBody { ranges, is_used });
     }
     Ok(response)
@@ -93,8 +93,8 @@ impl FileBody {
     }
 
     fn read_next(&mut self) -> Option<JoinHandle<io::Result<Vec<u8>>>> {
-        let piece = self.pieces.next()?;
-        Some(tokio::task::spawn_blocking(move || piece.read()))
+        let pieces = self.pieces.next_group()?;
+        Some(tokio::task::spawn_blocking(move || FileRange::read_all(&pieces)))
     }
 }
 

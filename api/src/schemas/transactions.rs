@@ -153,7 +153,8 @@ pub(crate) struct TransactionCommitted {
     pub(crate) visible: bool,
     /// The weakest durability of the topics: `replicated` or `fsync`.
     pub(crate) durability: &'static str,
-    /// The result of each part of an `execute`. Empty for a long transaction.
+    /// The result of each part of an `execute`. Empty for a long transaction, and for a repeated request whose results
+    /// are no longer in memory.
     pub(crate) produced: Vec<ProducedPart>,
 }
 

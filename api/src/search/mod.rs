@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use tidegate_cluster::{Gateway, Isolation, LogHandle, Permit, StartPosition, Topic, Work};
+use tidegate_cluster::{Error, Gateway, Isolation, LogHandle, Permit, StartPosition, Topic, Work};
 use tidegate_types::{Offset, PartitionIndex, StoredBatches};
 
 use self::layout::{Layout, PageEncoder, PageRecord};
@@ -70,7 +70,8 @@ impl Search {
     /// Begins a search in these offsets, as far as they exist now. A page has at most `limit` records.
     ///
     /// # Errors
-    /// 404 `partition-not-found`, or why a partition is closed.
+    /// 404 `partition-not-found`, 503 `leader-unavailable` if a range needs an end that the leader does not know, or
+    /// why a partition is closed.
     pub(crate) async fn open(
         gateway: &Gateway,
         topic: Arc<Topic>,
@@ -86,7 +87,12 @@ impl Search {
                 .await
                 .map_err(|error| ApiError::from(error).with("partition", partition.get()))?
                 .with_isolation(conditions.isolation);
+            let is_end_known = log.known_end().is_some();
             let readable = log.readable()?;
+            if !is_end_known && range.end > readable.end {
+                return Err(ApiError::from(Error::LeaderUnavailable).with("partition", partition.get()));
+            }
+
             // A lookup by time skips aborted records.
             let first = match conditions.from.filter(|_| conditions.isolation == Isolation::Committed) {
                 Some(from) => log.resolve(StartPosition::Timestamp(from.millis())).await?,

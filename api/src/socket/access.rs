@@ -5,7 +5,7 @@ use std::task::Context;
 use std::time::Duration;
 
 use tidegate_cluster::Gateway;
-use tidegate_cluster::security::{AuditKind, AuditedCall, Direction, InFlight};
+use tidegate_cluster::security::{AuditKind, AuditedCall, Direction, InFlight, RequestKind};
 use tidegate_listener::client::Client;
 use tidegate_types::TransactionId;
 
@@ -59,7 +59,7 @@ impl SocketAccess {
             // The socket gets a gateway of its own, because `auth` changes it.
             (None, known) => known.map(|known| known.on_behalf_of((*known.identity()).clone(), self.client.address))?,
         };
-        self.in_flight = caller.admit(true)?;
+        self.in_flight = caller.admit(RequestKind::Ordinary, true)?;
         self.watch(caller.clone());
         Ok(state.clone().for_caller(Some(caller)))
     }
@@ -73,7 +73,8 @@ impl SocketAccess {
         let new = authenticate(state, &self.client, HttpCredential::Bearer(token)).await?;
         // Both credentials usually count in the same quota, so the socket gives up its place first.
         self.in_flight = InFlight::default();
-        let renewed = new.admit(true).and_then(|in_flight| caller.renew(&new).map(|()| in_flight));
+        let renewed =
+            new.admit(RequestKind::Ordinary, true).and_then(|in_flight| caller.renew(&new).map(|()| in_flight));
         self.in_flight = renewed.inspect_err(|_| self.in_flight = caller.hold())?;
         self.watch(caller);
         Ok(())
@@ -90,9 +91,9 @@ impl SocketAccess {
     ///
     /// # Errors
     /// 429 `quota-exceeded`, 401 `unauthenticated`.
-    pub(super) fn admit(&self, bytes: usize) -> Result<(), ApiError> {
+    pub(super) fn admit(&self, kind: RequestKind, bytes: usize) -> Result<(), ApiError> {
         let Some(caller) = &self.caller else { return Ok(()) };
-        caller.admit(false)?;
+        caller.admit(kind, false)?;
         caller.charge(Direction::In, bytes as u64);
         Ok(())
     }

@@ -12,6 +12,7 @@ use axum::http::Version;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use serde::Serialize;
+use tidegate_cluster::security::RequestKind;
 use tidegate_cluster::{Gateway, Permit};
 use tidegate_listener::client::Client;
 use tidegate_types::ErrorCode;
@@ -298,7 +299,7 @@ impl Task {
         self.gateway.confirm().await.map_err(|error| Refusal::Violation(error.into()))?;
         self.protocol.admit(&request)?;
         if matches!(request, Request::Subscribe(_) | Request::Join(_) | Request::Seek(_) | Request::Produce(..)) {
-            self.access.admit(bytes)?;
+            self.access.admit(RequestKind::Ordinary, bytes)?;
         }
         let id = request.id();
         match request {
@@ -335,7 +336,7 @@ impl Task {
             }
             Request::Ack(frame) => self.ack(frame)?,
             Request::Transaction(request) => {
-                self.access.admit(bytes)?;
+                self.access.admit(request.kind(), bytes)?;
                 let memory = self.settings.state.gateway()?.in_flight().admit(bytes).map_err(ApiError::from)?;
                 self.turns.push(request, moved.cloned(), memory);
                 self.protocol.in_flight.extend(id);

@@ -2,6 +2,7 @@
 
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
+use tidegate_cluster::security::RequestKind;
 use utoipa::ToSchema;
 
 use crate::schemas::transactions::{ProducedPart, TransactionGroup, TransactionPart};
@@ -16,6 +17,10 @@ pub(super) enum TransactionRequest {
 }
 
 impl TransactionRequest {
+    pub(super) fn kind(&self) -> RequestKind {
+        if matches!(self, Self::Commit(_) | Self::Abort(_)) { RequestKind::Ending } else { RequestKind::Ordinary }
+    }
+
     pub(super) fn id(&self) -> u64 {
         match self {
             Self::Execute(frame) => frame.id,
@@ -179,7 +184,8 @@ pub(crate) struct CommittedFrame {
     pub(super) visible: bool,
     /// The weakest durability of the topics: `replicated` or `fsync`.
     pub(super) durability: &'static str,
-    /// The result of each part of an `execute`. Empty for a long transaction.
+    /// The result of each part of an `execute`. Empty for a long transaction, and for a duplicate whose results are no
+    /// longer in memory.
     pub(super) produced: Vec<ProducedPart>,
     /// `true` if the results continue in the next frame, because they do not fit into one message. A part can be
     /// divided between frames.

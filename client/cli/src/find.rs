@@ -96,7 +96,7 @@ async fn find(arguments: &Arguments, key: Bytes, invocation: &Invocation, show: 
     let selected = if arguments.all_partitions { Vec::new() } else { vec![key_partition] };
     let range = Range { from: arguments.from, until: arguments.until, follow: false };
     let now = SystemClock::new().wall().millis();
-    let known = known(&client, &topic, &selected, &invocation.output).await?;
+    let known = known(&topic, &selected, &range)?;
     let spans = spans(&client, &topic.name, &known, &range, now).await?;
 
     let options = ReadOptions { key: Some(key), timeout: invocation.timeout(), ..ReadOptions::default() };

@@ -74,11 +74,12 @@ pub(crate) fn run(arguments: &Arguments, invocation: &Invocation) -> Result<(), 
 async fn tail(arguments: &Arguments, invocation: &Invocation, show: &mut Show<'_>) -> Result<(), Failure> {
     let client = invocation.client()?;
     let topic = invocation.watched(client.describe_topic(&arguments.topic)).await?;
-    let known = known(&client, &topic, &arguments.partitions, &invocation.output).await?;
     let options = ReadOptions { limit: Some(arguments.lines), timeout: invocation.timeout(), ..ReadOptions::default() };
     let from = if arguments.lines == 0 { PositionArgument::End } else { PositionArgument::BeforeEnd(arguments.lines) };
+    let range = Range { from, until: None, follow: false };
+    let known = known(&topic, &arguments.partitions, &range)?;
     // The range has no time, so it needs no clock.
-    let tails = spans(&client, &topic.name, &known, &Range { from, until: None, follow: false }, 0).await?;
+    let tails = spans(&client, &topic.name, &known, &range, 0).await?;
     for record in &last(arguments.lines, &client, &topic.name, &tails, options.clone()).await? {
         show.record(record)?;
     }

@@ -281,7 +281,7 @@ impl Fetcher {
         self.end = Some(end);
         let position = match from {
             StartPosition::Offset(offset) => offset,
-            StartPosition::Earliest => self.offsets(None).await?.earliest_offset,
+            StartPosition::Earliest => self.offsets(Some(OffsetQuery::Earliest)).await?.earliest_offset,
             StartPosition::Latest => self.offsets(Some(OffsetQuery::Latest)).await?.last_stable_offset,
             StartPosition::Timestamp(millis) => {
                 let offsets = self.offsets(Some(OffsetQuery::Timestamp(millis))).await?;
@@ -322,7 +322,7 @@ impl Fetcher {
         if fetched.next_offset == position {
             if context.config.snapshot {
                 let end = fetched.last_stable_offset.unwrap_or(fetched.high_watermark);
-                return self.finish_snapshot(position, end).await;
+                return self.finish_snapshot(position, if fetched.is_end_unknown { position } else { end }).await;
             }
             // A server that is stopping answers at once although no record has arrived.
             if start.elapsed() < EMPTY_FETCH_INTERVAL {

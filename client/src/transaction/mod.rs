@@ -45,7 +45,8 @@ pub struct Committed {
     pub visible: bool,
     /// The weakest durability of its topics: `replicated` or `fsync`.
     pub durability: String,
-    /// The result of each part of [`Client::execute`].
+    /// The result of each part of [`Client::execute`]. After a repeated request it is empty if the server had no
+    /// memory for it.
     #[serde(default)]
     pub produced: Vec<ProducedPart>,
 }
@@ -113,7 +114,10 @@ impl Client {
         let answer = retry::send(self, &call).await?;
 
         let committed: Committed = answer.json()?;
-        step.check(&committed.produced, &answer)?;
+        let are_results_dropped = committed.produced.is_empty() && answer.headers.contains_key("idempotency-replayed");
+        if !are_results_dropped {
+            step.check(&committed.produced, &answer)?;
+        }
         Ok(committed)
     }
 

@@ -193,6 +193,7 @@ impl Broker {
         self.seed_cluster_config().await?;
         self.inner.partitions.start(&self.inner.quorum.image_at_start()).await?;
         self.inner.partitions.spawn(|_| self.inner.changes.clone().relay(self.inner.metadata.clone()));
+        self.inner.partitions.spawn(|_| self.inner.markers.clone().watch_fences());
         if let Err(error) = self.go_online().await {
             self.stop().await;
             return Err(error);

@@ -40,9 +40,15 @@ pub(crate) struct LogState {
     /// Committed records can be read below this offset.
     #[serde(default = "unlimited")]
     pub(crate) last_stable: Offset,
-    /// From this offset up to `last_stable`, the log has only markers and aborted records.
+    /// The offset after the last plain or committed record below `last_stable`.
     #[serde(default = "unlimited")]
     pub(crate) records_end: Offset,
+    /// From this offset up to `last_stable`, a reader needs no batch.
+    #[serde(default = "unlimited")]
+    pub(super) batches_end: Offset,
+    /// Where a reader at `latest` begins.
+    #[serde(default = "unlimited")]
+    pub(crate) latest_start: Offset,
     /// Whether records above the high watermark may have been acknowledged by an earlier leader.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_end_unknown: bool,
@@ -64,12 +70,18 @@ impl Serialize for LogState {
     }
 }
 
-/// A node before cluster version 7 names neither `last_stable` nor `records_end`. Both are then the high watermark.
+/// A node before cluster version 7 names no offset that depends on transactions. Each then has its highest value.
 impl<'de> Deserialize<'de> for LogState {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let state = Self::deserialize(deserializer)?;
         let last_stable = state.last_stable.min(state.high_watermark);
-        Ok(Self { last_stable, records_end: state.records_end.min(last_stable), ..state })
+        Ok(Self {
+            last_stable,
+            records_end: state.records_end.min(last_stable),
+            batches_end: state.batches_end.min(last_stable),
+            latest_start: state.latest_start.min(if state.is_end_unknown { state.log_end } else { last_stable }),
+            ..state
+        })
     }
 }
 
@@ -87,6 +99,8 @@ impl LogState {
             high_watermark: offsets.high_watermark,
             last_stable: offsets.last_stable,
             records_end: offsets.records_end,
+            batches_end: offsets.batches_end,
+            latest_start: offsets.latest_start,
             is_end_unknown: offsets.known_end().is_none(),
             log_end: offsets.log_end,
             epoch,
@@ -104,6 +118,8 @@ impl LogState {
             high_watermark: zero,
             last_stable: zero,
             records_end: zero,
+            batches_end: zero,
+            latest_start: zero,
             is_end_unknown: false,
             log_end: zero,
             epoch,
@@ -206,6 +222,8 @@ mod tests {
             high_watermark: offset(end),
             last_stable: offset(end),
             records_end: offset(end),
+            batches_end: offset(end),
+            latest_start: offset(end),
             is_end_unknown: false,
             log_end: offset(end),
             epoch,
@@ -218,11 +236,19 @@ mod tests {
     /// A description without the fields of transactions comes from an older node, and all its records are stable.
     #[test]
     fn older_nodes_are_understood() {
-        let state = LogState { last_stable: Offset::new(7).unwrap(), records_end: Offset::ZERO, ..log(0, 10, &[0]) };
+        let last_stable = Offset::new(7).unwrap();
+        let state = LogState {
+            last_stable,
+            records_end: Offset::ZERO,
+            batches_end: Offset::ZERO,
+            latest_start: last_stable,
+            ..log(0, 10, &[0])
+        };
         let mut sent = serde_json::to_value(&state).unwrap();
         assert_eq!(serde_json::from_value::<LogState>(sent.clone()).unwrap(), state);
 
-        sent.as_object_mut().unwrap().retain(|name, _| name != "last_stable" && name != "records_end");
+        let added = ["last_stable", "records_end", "batches_end", "latest_start"];
+        sent.as_object_mut().unwrap().retain(|name, _| !added.contains(&name.as_str()));
         assert_eq!(serde_json::from_value::<LogState>(sent).unwrap(), log(0, 10, &[0]));
     }
 

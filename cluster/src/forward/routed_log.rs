@@ -230,6 +230,8 @@ fn offsets_of(state: &LogState) -> PartitionOffsets {
         high_watermark,
         last_stable,
         records_end,
+        batches_end: state.batches_end,
+        latest_start: state.latest_start,
         log_end,
         synced_end: high_watermark,
         role,

@@ -111,6 +111,12 @@ pub enum HistoryChange {
 }
 
 impl TopicHistory {
+    /// The offset after the last removed tombstone or hole.
+    pub(crate) fn removed_end(&self, partition: PartitionIndex) -> Offset {
+        let last_hole = self.holes(partition, Offset::ZERO).last();
+        last_hole.map_or(Offset::ZERO, |hole| hole.end).max(self.tombstone_floor(partition))
+    }
+
     /// As [`Removed::tombstone_floor`].
     pub fn tombstone_floor(&self, partition: PartitionIndex) -> Offset {
         self.removed.get(&partition).map_or(Offset::ZERO, |removed| removed.tombstone_floor)

@@ -223,10 +223,13 @@ impl LogTask {
             return LogSlot::submit(&self.context.disk, log, sync, |log| Done::Job((job.run)(Some(log))));
         }
         let image = Arc::clone(&self.context.metadata.borrow().image);
+        let topic = image.topic(self.id.topic.as_str());
+        let removed_end = topic.map(|topic| topic.history.removed_end(self.id.partition)).unwrap_or_default();
         let context = LeaderContext {
             config: &config,
             bound_epochs: image.producers.bound_epochs(),
-            partition_count: image.topic(self.id.topic.as_str()).map_or(0, |topic| topic.partition_count()),
+            partition_count: topic.map_or(0, |topic| topic.partition_count()),
+            deleted_end: removed_end.max(self.reader.log_start()),
             is_writable: log.is_writable(),
             now: now.wall,
             instant,

@@ -45,7 +45,7 @@ pub use error::{AccessError, CredentialFault};
 pub use identity::{Explanation, Identity, Method, Verdict};
 pub use logins::FailedLogins;
 pub use outbox::{AuditEvent, AuditOutbox};
-pub use quota::{Direction, InFlight, QuotaKind, Rate};
+pub use quota::{Direction, InFlight, QuotaKind, Rate, RequestKind};
 pub use revision::Revision;
 pub use scope::{NamePattern, Scope};
 pub use token::{Token, TokenId, TokenKind, TokenSecret};

@@ -17,6 +17,8 @@ type Nanos = u64;
 
 const SECOND: Nanos = 1_000_000_000;
 const BURST: Nanos = SECOND;
+/// The requests by which endings may exceed a quota. Without a limit, a caller could flood the coordinators with them.
+const OVERDRAFT: u64 = 100;
 /// Unused meters are removed when there are at least this many.
 const METERS_KEPT_MIN: usize = 1_024;
 
@@ -85,6 +87,15 @@ pub enum Direction {
     Out,
 }
 
+/// How quotas treat a request. Both kinds are counted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RequestKind {
+    /// Each limit can refuse it.
+    Ordinary,
+    /// A commit or an abort, for which the readers of other users wait. Only a flood of them is refused.
+    Ending,
+}
+
 /// What one principal or token has used.
 #[derive(Debug)]
 pub(crate) struct Meter {
@@ -134,30 +145,42 @@ pub(crate) type Chain = Arc<[Arc<Meter>]>;
 ///
 /// # Errors
 /// The limit that keeps the request waiting for the longest time, and that time.
-pub(crate) fn admit(meters: &Chain, now: Duration, holds: bool) -> Result<InFlight, Refusal> {
-    count_request(meters, nanos(now), holds, None)?;
+pub(crate) fn admit(meters: &Chain, now: Duration, kind: RequestKind, holds: bool) -> Result<InFlight, Refusal> {
+    count_request(meters, nanos(now), kind, holds, None)?;
     Ok(InFlight(holds.then(|| Arc::clone(meters))))
 }
 
 /// The recursion keeps each meter locked until the later ones have decided. `refusal` is the longest one of the earlier
 /// meters.
-fn count_request(meters: &[Arc<Meter>], now: Nanos, holds: bool, mut refusal: Option<Refusal>) -> Result<(), Refusal> {
+fn count_request(
+    meters: &[Arc<Meter>],
+    now: Nanos,
+    kind: RequestKind,
+    holds: bool,
+    mut refusal: Option<Refusal>,
+) -> Result<(), Refusal> {
     let Some((meter, later)) = meters.split_first() else { return refusal.map_or(Ok(()), Err) };
     let mut used = meter.used.lock();
     let requests = after(used.requests, now, 1, meter.rate.requests_per_second);
-    let allowed = now.saturating_add(BURST);
+    let rates =
+        [(requests, QuotaKind::Requests), (used.bytes_in, QuotaKind::BytesIn), (used.bytes_out, QuotaKind::BytesOut)];
+    let burst_end = now.saturating_add(BURST);
+    let (rates, allowed, overdraft) = match kind {
+        RequestKind::Ordinary => (&rates[..], burst_end, 0),
+        RequestKind::Ending => {
+            (&rates[..1], after(burst_end, now, OVERDRAFT, meter.rate.requests_per_second), OVERDRAFT)
+        }
+    };
 
-    for (until, quota) in
-        [(requests, QuotaKind::Requests), (used.bytes_in, QuotaKind::BytesIn), (used.bytes_out, QuotaKind::BytesOut)]
-    {
+    for &(until, quota) in rates {
         if until > allowed {
             refusal = refusal.max(Some(Refusal { retry_after: Duration::from_nanos(until - allowed), quota }));
         }
     }
-    if holds && meter.rate.in_flight.is_some_and(|max| used.in_flight >= max.get()) {
+    if holds && meter.rate.in_flight.is_some_and(|max| used.in_flight >= max.get().saturating_add(overdraft)) {
         refusal = refusal.max(Some(Refusal { retry_after: Duration::from_nanos(BURST), quota: QuotaKind::InFlight }));
     }
-    count_request(later, now, holds, refusal)?;
+    count_request(later, now, kind, holds, refusal)?;
 
     used.requests = requests;
     used.in_flight += u64::from(holds && meter.rate.in_flight.is_some());

@@ -4,6 +4,11 @@ use std::sync::Arc;
 
 use tidegate_storage::FileRange;
 
+/// Copying this many bytes takes about as long as sending one more range.
+const SMALL_RANGE_BYTES: u64 = 32 << 10;
+/// Sending this many ranges takes about as long as passing a read to another thread.
+const FEW_RANGES: u64 = 4;
+
 /// Whole batches, back to back, in one file or in several. The files stay open. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct FileRanges {
@@ -25,6 +30,11 @@ impl FileRanges {
     /// Whether `sendfile` can send all ranges: each belongs to a file of the operating system.
     pub fn can_be_sent(&self) -> bool {
         self.ranges.iter().all(|range| range.handle().is_some())
+    }
+
+    /// Whether the ranges are so many and so small that copying them is faster than `sendfile`.
+    pub fn is_scattered(&self) -> bool {
+        self.ranges.len() as u64 > FEW_RANGES + self.bytes / SMALL_RANGE_BYTES
     }
 
     /// Brings the ranges into the page cache, on a thread that may wait for the disk.
@@ -53,16 +63,35 @@ pub struct Pieces {
     bytes_max: u64,
 }
 
-impl Iterator for Pieces {
-    type Item = FileRange;
+impl Pieces {
+    /// The next pieces, which together are no longer than one may be.
+    pub fn next_group(&mut self) -> Option<Vec<FileRange>> {
+        let mut group = Vec::new();
+        let mut room = self.bytes_max;
+        while room > 0
+            && let Some(piece) = self.next_up_to(room)
+        {
+            room -= piece.bytes();
+            group.push(piece);
+        }
+        (!group.is_empty()).then_some(group)
+    }
 
-    fn next(&mut self) -> Option<FileRange> {
+    fn next_up_to(&mut self, bytes: u64) -> Option<FileRange> {
         loop {
             if let Some(rest) = self.rest.as_mut().filter(|rest| rest.bytes() > 0) {
-                return Some(rest.split_front(self.bytes_max));
+                return Some(rest.split_front(bytes));
             }
             self.rest = Some(self.ranges.get(self.next)?.clone());
             self.next += 1;
         }
+    }
+}
+
+impl Iterator for Pieces {
+    type Item = FileRange;
+
+    fn next(&mut self) -> Option<FileRange> {
+        self.next_up_to(self.bytes_max)
     }
 }

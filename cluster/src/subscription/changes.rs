@@ -27,7 +27,7 @@ struct Watcher {
 pub(super) struct PartitionChanges {
     /// Watchers that are not in `watched` yet: a fetch that does not wait needs none there.
     idle: Vec<Watcher>,
-    watched: FuturesUnordered<BoxFuture<'static, (Watcher, bool)>>,
+    watched: Option<FuturesUnordered<BoxFuture<'static, (Watcher, bool)>>>,
 }
 
 impl PartitionChanges {
@@ -42,14 +42,15 @@ impl PartitionChanges {
     /// Waits for the next change. Cancel safe. Closed partitions are reported once; without partitions it waits for
     /// ever.
     pub(super) async fn next(&mut self) -> Change {
-        self.watched.extend(self.idle.drain(..).map(|mut watcher| {
+        let watched = self.watched.get_or_insert_default();
+        watched.extend(self.idle.drain(..).map(|mut watcher| {
             let changed = async move {
                 let is_closed = watcher.offsets.changed().await.is_err();
                 (watcher, is_closed)
             };
             changed.boxed()
         }));
-        let Some((watcher, is_closed)) = self.watched.next().await else { return std::future::pending().await };
+        let Some((watcher, is_closed)) = watched.next().await else { return std::future::pending().await };
         let index = watcher.index;
         if !is_closed {
             self.idle.push(watcher);

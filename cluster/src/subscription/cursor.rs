@@ -48,7 +48,7 @@ impl Cursor {
         // The log start is taken before the read: the records lie above it, whatever is trimmed meanwhile.
         let before = self.without_batches(bound, offsets);
         let end = bound.end(offsets);
-        let records_end = bound.records_end(offsets);
+        let batches_end = bound.batches_end(offsets);
         let to = max_offsets.and_then(|count| self.next.checked_add(count)).map_or(end, |used_end| used_end.min(end));
         let mut range = ReadRange { from: self.next, to, max_bytes, isolation: bound.isolation() };
 
@@ -61,7 +61,7 @@ impl Cursor {
         }
 
         for _ in 0..EMPTY_READS_MAX {
-            let goes_on = |next| bound == ReadBound::LastStable && range.from < next && next < records_end;
+            let goes_on = |next| bound == ReadBound::LastStable && range.from < next && next < batches_end;
             let Some(empty) = found.take_if(|found| goes_on(found.next) && has_only_markers(found)) else { break };
             range.from = empty.next;
             drop(empty);
@@ -69,7 +69,7 @@ impl Cursor {
         }
 
         Ok(found.map(|Found { batches, next, is_verified }| {
-            let next_offset = if next >= records_end { next.max(end) } else { next };
+            let next_offset = if next >= batches_end { next.max(end) } else { next };
             Fetched { batches, is_verified, next_offset, ..before }
         }))
     }
@@ -78,7 +78,7 @@ impl Cursor {
     pub(super) fn pass<T: Batches>(&self, bound: ReadBound) -> Option<Fetched<T>> {
         let offsets = self.partition.offsets();
         let passed = Fetched { next_offset: bound.end(offsets), ..self.without_batches(bound, offsets) };
-        (bound.records_end(offsets)..passed.next_offset).contains(&self.next).then_some(passed)
+        (bound.batches_end(offsets)..passed.next_offset).contains(&self.next).then_some(passed)
     }
 
     pub(super) fn without_batches<T: Batches>(&self, bound: ReadBound, offsets: PartitionOffsets) -> Fetched<T> {
@@ -90,7 +90,7 @@ impl Cursor {
             next_offset: self.next,
             high_watermark: offsets.high_watermark,
             last_stable: offsets.last_stable,
-            records_end: offsets.records_end,
+            batches_end: offsets.batches_end,
             bound,
             is_end_known: offsets.known_end().is_some(),
             log_start: self.partition.log_start(),

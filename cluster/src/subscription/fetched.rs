@@ -36,8 +36,8 @@ impl ReadBound {
     }
 
     /// From here to [`ReadBound::end`], a reader needs no batch.
-    pub(super) fn records_end(self, offsets: PartitionOffsets) -> Offset {
-        if self == Self::LastStable { offsets.records_end } else { self.end(offsets) }
+    pub(super) fn batches_end(self, offsets: PartitionOffsets) -> Offset {
+        if self == Self::LastStable { offsets.batches_end } else { self.end(offsets) }
     }
 
     pub(super) fn end(self, offsets: PartitionOffsets) -> Offset {
@@ -81,8 +81,8 @@ pub struct Fetched<T = Bytes> {
     pub high_watermark: Offset,
     /// No transaction is open below this offset.
     pub last_stable: Offset,
-    /// The offset after the last plain or committed record below `last_stable`.
-    pub records_end: Offset,
+    /// From this offset up to `last_stable`, a reader of committed records needs no batch.
+    pub batches_end: Offset,
     /// Up to where the reader gets records.
     pub bound: ReadBound,
     /// Whether all acknowledged records are below the high watermark. A new leader with too few replicas may not know
@@ -100,9 +100,14 @@ impl<T> Fetched<T> {
         self.is_end_known && next >= self.end()
     }
 
+    /// The last stable offset, unless an earlier leader may have had a higher one.
+    pub fn known_last_stable(&self) -> Option<Offset> {
+        self.is_end_known.then_some(self.last_stable)
+    }
+
     /// The reader can get no record from this offset on.
     pub fn end(&self) -> Offset {
-        if self.bound == ReadBound::LastStable { self.records_end } else { self.high_watermark }
+        if self.bound == ReadBound::LastStable { self.batches_end } else { self.high_watermark }
     }
 }
 

@@ -161,7 +161,11 @@ impl LogHandle {
                 InvalidCursor.into()
             });
         }
-        Ok(self.partition.resume_at(position.next_offset, Some(position.epoch)))
+
+        // Such a reader has asked for `latest` while the partition had no leader.
+        let is_at_latest = position.next_offset == Offset::MAX;
+        let next = if is_at_latest { self.partition.offsets().latest_start } else { position.next_offset };
+        Ok(self.partition.resume_at(next, Some(position.epoch)))
     }
 
     /// The offsets that can be read: from the log start to the last stable offset, or for uncommitted records to the
@@ -190,9 +194,11 @@ impl LogHandle {
     /// report the gap.
     ///
     /// # Errors
-    /// [`Error::OffsetOutOfRange`] for an offset after the log's end, or the disk's.
+    /// [`Error::OffsetOutOfRange`] for an offset after the log's end, [`Error::LeaderUnavailable`] if the position
+    /// depends on an unknown end, or the disk's.
     pub async fn resolve(&self, position: StartPosition) -> Result<Offset, Error> {
-        match resolve(&self.partition, position, OffsetReset::Error, self.readable()?.end, self.context.clock.wall())
+        self.readable()?;
+        match resolve(&self.partition, position, OffsetReset::Error, self.version.bound, self.context.clock.wall())
             .await
         {
             Err(Error::OffsetOutOfRange { requested, earliest, .. }) if requested < earliest.get() => {

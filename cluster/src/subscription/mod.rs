@@ -11,11 +11,12 @@ mod changes;
 mod context;
 mod cursor;
 mod fetched;
+mod index_set;
 mod key_index;
 mod log_handle;
 mod position;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hasher as _};
 use std::sync::Arc;
 
@@ -26,6 +27,7 @@ use self::changes::{Change, PartitionChanges};
 pub(crate) use self::context::FetchContext;
 use self::cursor::Cursor;
 pub use self::fetched::{FetchError, FetchLimits, Fetched, ReadBound};
+use self::index_set::IndexSet;
 pub(crate) use self::key_index::KeyIndexes;
 pub use self::key_index::LatestOffsets;
 pub use self::log_handle::{LogChanges, LogHandle, LogVersion};
@@ -45,11 +47,11 @@ pub struct Subscription {
     cursors: Vec<Cursor>,
     changes: PartitionChanges,
     /// Cursors to check before the next read: their partition has changed, or their position.
-    unchecked: BTreeSet<usize>,
+    unchecked: IndexSet,
     /// Cursors with bytes to read.
-    readable: BTreeSet<usize>,
+    readable: IndexSet,
     /// Cursors with only markers and aborted records ahead. They end no wait, and move with the next read.
-    passable: BTreeSet<usize>,
+    passable: IndexSet,
     /// The sum of `available` over all cursors.
     available: u64,
     /// The cursor that is read first by the next call.
@@ -72,14 +74,14 @@ impl Subscription {
     ) -> Result<Self, FetchError> {
         let mut cursors = Vec::with_capacity(from.len());
         let mut changes = PartitionChanges::default();
+        let mut unchecked = IndexSet::default();
         for (partition, position) in from {
+            unchecked.insert(cursors.len());
             changes.add(cursors.len(), &partition);
-            let end = bound.end(partition.offsets());
-            let next = resolve(&partition, position, reset, end, context.clock.wall()).await;
+            let next = resolve(&partition, position, reset, bound, context.clock.wall()).await;
             let next = next.map_err(|error| FetchError::of(&partition, context.explain(&partition, error)))?;
             cursors.push(Cursor::new(partition, next, position));
         }
-        let unchecked = (0..cursors.len()).collect();
         Ok(Self {
             context,
             reset,
@@ -87,8 +89,8 @@ impl Subscription {
             cursors,
             changes,
             unchecked,
-            readable: BTreeSet::new(),
-            passable: BTreeSet::new(),
+            readable: IndexSet::default(),
+            passable: IndexSet::default(),
             available: 0,
             turn: 0,
             #[cfg(test)]
@@ -178,7 +180,7 @@ impl Subscription {
             self.wait(limits.min_bytes.max(1) as u64, deadline).await?;
             let fetched = self.read(limits).await?;
             // A trim may have overtaken the read: its cursor is then unchecked.
-            if !fetched.is_empty() || self.unchecked.is_empty() {
+            if !fetched.is_empty() || self.unchecked.first().is_none() {
                 return Ok(fetched);
             }
         }
@@ -237,10 +239,10 @@ impl Subscription {
     }
 
     async fn check_changed(&mut self) -> Result<(), FetchError> {
-        while let Some(index) = self.unchecked.first().copied() {
+        while let Some(index) = self.unchecked.first() {
             let checked = self.check(index).await;
             // Afterwards, so that a cancelled call leaves it to the next one.
-            self.unchecked.remove(&index);
+            self.unchecked.remove(index);
             match checked {
                 Ok(available) => self.set_available(index, available),
                 Err(error) => return Err(self.fail(index, error)),
@@ -263,11 +265,11 @@ impl Subscription {
             cursor.next = end;
         } else if cursor.next < log_start || cursor.next > offsets.log_end {
             cursor.next =
-                resolve(&cursor.partition, cursor.position, self.reset, end, self.context.clock.wall()).await?;
+                resolve(&cursor.partition, cursor.position, self.reset, self.bound, self.context.clock.wall()).await?;
         }
 
-        if cursor.next < self.bound.records_end(offsets) {
-            self.passable.remove(&index);
+        if cursor.next < self.bound.batches_end(offsets) {
+            self.passable.remove(index);
             return Ok(cursor.partition.bytes_from(cursor.next));
         }
         if cursor.next < end {
@@ -281,9 +283,8 @@ impl Subscription {
         let mut found = Vec::new();
         let mut left = limits.max_bytes;
         let mut turn = self.turn;
-        for _ in 0..self.readable.len() {
-            let Some(index) =
-                self.readable.range(turn..).next().or(self.readable.first()).copied().filter(|_| left > 0)
+        for _ in 0..self.readable.count() {
+            let Some(index) = self.readable.first_from(turn).or_else(|| self.readable.first()).filter(|_| left > 0)
             else {
                 break;
             };
@@ -294,7 +295,7 @@ impl Subscription {
                     left = left.saturating_sub(fetched.batches.length());
                     found.push((index, fetched));
                 }
-                Ok(None) => _ = self.unchecked.insert(index),
+                Ok(None) => self.unchecked.insert(index),
                 Err(error) if found.is_empty() => return Err(self.fail(index, error)),
                 // The next call begins with this partition, and returns its error.
                 Err(_) => break,
@@ -302,8 +303,10 @@ impl Subscription {
             turn = index + 1;
         }
         self.turn = turn;
-        let passable = std::mem::take(&mut self.passable).into_iter();
-        found.extend(passable.filter_map(|index| Some((index, self.cursors[index].pass(self.bound)?))));
+        while let Some(index) = self.passable.first() {
+            self.passable.remove(index);
+            found.extend(self.cursors[index].pass(self.bound).map(|passed| (index, passed)));
+        }
 
         let moved = found.into_iter().map(|(index, fetched)| {
             self.cursors[index].move_to(fetched.next_offset);
@@ -319,7 +322,7 @@ impl Subscription {
             return FetchError { partition: None, error };
         }
         self.set_available(index, 0);
-        self.passable.remove(&index);
+        self.passable.remove(index);
         let partition = &self.cursors[index].partition;
         FetchError::of(partition, self.context.explain(partition, error))
     }
@@ -330,7 +333,7 @@ impl Subscription {
         if bytes > 0 {
             self.readable.insert(index);
         } else {
-            self.readable.remove(&index);
+            self.readable.remove(index);
         }
     }
 }

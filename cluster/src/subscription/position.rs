@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tidegate_types::{LeaderEpoch, Offset, Timestamp};
 
+use super::fetched::ReadBound;
 use crate::error::{Error, RangeReason};
 use crate::forward::{Log, Search, Seen};
 use crate::partition::PartitionOffsets;
@@ -61,6 +62,8 @@ pub struct OffsetAnswer {
     pub last_stable: Offset,
     /// The offset after the last plain or committed record below `last_stable`.
     pub records_end: Offset,
+    /// Whether the leader knows its end. Otherwise the three ends are only lower bounds.
+    pub is_end_known: bool,
     /// The epoch of the partition's leader.
     pub leader_epoch: LeaderEpoch,
     /// The offset that was asked for, with the timestamp of its record if there is one. `None` if no record fits, or
@@ -83,11 +86,21 @@ pub(crate) async fn answer(partition: &Log, query: Option<OffsetQuery>) -> Resul
         Some(OffsetQuery::MaxTimestamp) => find(partition, Search::MaxTimestamp, last_stable).await?,
         Some(OffsetQuery::Timestamp(millis)) => find(partition, Search::Timestamp(millis), last_stable).await?,
     };
-    // The answer may be above the high watermark.
-    if offsets.known_end().is_none() && query.is_some() && (query == Some(OffsetQuery::Latest) || answer.is_none()) {
+
+    let is_end_known = offsets.known_end().is_some();
+    let is_final = answer.is_some() && matches!(query, Some(OffsetQuery::Earliest | OffsetQuery::Timestamp(_)));
+    if !is_end_known && !is_final {
         return Err(Error::LeaderUnavailable);
     }
-    Ok(OffsetAnswer { earliest, latest, last_stable, records_end, leader_epoch: partition.epoch(), answer })
+    Ok(OffsetAnswer {
+        earliest,
+        latest,
+        last_stable,
+        records_end,
+        is_end_known,
+        leader_epoch: partition.epoch(),
+        answer,
+    })
 }
 
 impl StartPosition {
@@ -97,33 +110,36 @@ impl StartPosition {
     }
 }
 
-/// The offset that `position` means now in a log that can be read up to `end`.
+/// The offset that `position` means now in a log that can be read up to `bound`.
 ///
 /// # Errors
-/// [`Error::OffsetOutOfRange`] if the log does not hold the offset and `reset` is [`OffsetReset::Error`]; else the
-/// disk's.
+/// [`Error::OffsetOutOfRange`] if the log does not hold the offset and `reset` is [`OffsetReset::Error`];
+/// [`Error::LeaderUnavailable`] if the position depends on an end that the leader does not know; else the disk's.
 pub(crate) async fn resolve(
     partition: &Log,
     position: StartPosition,
     reset: OffsetReset,
-    end: Offset,
+    bound: ReadBound,
     now: Timestamp,
 ) -> Result<Offset, Error> {
     let log_start = partition.log_start();
-    // A reader at `latest` gets no record of an earlier leader, even if the new one has yet to make it readable.
-    let latest = || {
-        Some(partition.offsets()).filter(|offsets| offsets.known_end().is_none()).map_or(end, |offsets| offsets.log_end)
-    };
+    let offsets = partition.offsets();
+    let end = bound.end(offsets);
+    let known_end = offsets.known_end().map(|_| end);
+    // A reader at `latest` gets no record that an earlier leader may have made readable.
+    let latest =
+        if bound == ReadBound::LastStable { offsets.latest_start } else { known_end.unwrap_or(offsets.log_end) };
+
     let requested = match position {
         StartPosition::Earliest => return Ok(log_start),
-        StartPosition::Latest => return Ok(latest()),
-        StartPosition::Tail(count) => return partition.tail(count, end).await,
-        StartPosition::Timestamp(millis) => return first_since(partition, millis, end).await,
+        StartPosition::Latest => return Ok(latest),
+        StartPosition::Tail(count) => return partition.tail(count, known_end.ok_or(Error::LeaderUnavailable)?).await,
+        StartPosition::Timestamp(millis) => return first_since(partition, millis, end, known_end).await,
         StartPosition::Offset(requested) => requested,
     };
     let reason = match Offset::new(requested) {
         Some(offset) if offset < log_start => RangeReason::Trimmed,
-        Some(offset) if offset <= partition.offsets().log_end => return Ok(offset),
+        Some(offset) if offset <= offsets.log_end => return Ok(offset),
         // A former leader has removed its last records, and has not copied those of the new one yet.
         _ if matches!(partition, Log::Local(local) if !local.offsets().is_serving()) => {
             return Err(Error::LeaderUnavailable);
@@ -132,17 +148,18 @@ pub(crate) async fn resolve(
     };
     match reset {
         OffsetReset::Earliest => Ok(log_start),
-        OffsetReset::Latest => Ok(latest()),
+        OffsetReset::Latest => Ok(latest),
         OffsetReset::Duration(age) => {
             let age_ms = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
-            first_since(partition, now.millis().saturating_sub(age_ms), end).await
+            first_since(partition, now.millis().saturating_sub(age_ms), end, known_end).await
         }
-        OffsetReset::Error => Err(Error::OffsetOutOfRange { requested, earliest: log_start, latest: end, reason }),
+        OffsetReset::Error => Err(Error::OffsetOutOfRange { requested, earliest: log_start, latest, reason }),
     }
 }
 
-async fn first_since(partition: &Log, millis: i64, end: Offset) -> Result<Offset, Error> {
-    Ok(find(partition, Search::Timestamp(millis), end).await?.map_or(end, |(offset, _)| offset))
+async fn first_since(partition: &Log, millis: i64, end: Offset, known_end: Option<Offset>) -> Result<Offset, Error> {
+    let found = partition.search(Search::Timestamp(millis), end).await?;
+    found.map(|(offset, _)| offset).or(known_end).ok_or(Error::LeaderUnavailable)
 }
 
 async fn find(partition: &Log, search: Search, end: Offset) -> Result<Option<(Offset, Option<Timestamp>)>, Error> {

@@ -34,8 +34,8 @@ pub(crate) enum Call {
     Commit { id: TransactionId, access: Access, steps: u32 },
     /// Returns `Ended`.
     Abort { id: TransactionId, access: Access },
-    /// Gives a name a new holder.
-    Claim { name: TransactionalId, owner: Option<Principal> },
+    /// Gives a name a new holder, if `follows` is the epoch of its present one. Otherwise it returns `Holder`.
+    Claim { name: TransactionalId, owner: Option<Principal>, follows: Option<i64> },
     /// A call for one of Kafka's clients.
     Kafka { name: TransactionalId, call: KafkaCall },
     /// Returns those that will never commit.
@@ -49,6 +49,22 @@ pub(crate) enum Call {
     /// Reports that all markers are acknowledged. No other node can say that.
     #[serde(skip)]
     Marked { id: TransactionId, is_visible: bool },
+}
+
+impl Call {
+    /// Returns whether the reply asks for the call again, and prepares the call for that.
+    ///
+    /// A call that fences names what it follows. Only a caller that still waits can correct that, so a late copy of
+    /// the call changes nothing.
+    pub(crate) fn prepare_repeat(&mut self, reply: &Reply) -> bool {
+        match (self, reply) {
+            (Self::Claim { follows, .. }, Reply::Holder { epoch }) => *follows = *epoch,
+            (Self::Begin(begin), Reply::LastTransaction { id }) => begin.follows = *id,
+            (_, Reply::Busy) => {}
+            _ => return false,
+        }
+        true
+    }
 }
 
 /// A call for a client that knows its producer id and epoch. Each returns `Producer`, with those for its next call.
@@ -91,6 +107,14 @@ pub(crate) enum Reply {
     Usage(Vec<OwnerUsage>),
     /// An earlier request was in the way. The call has waited for it, and has to be repeated.
     Busy,
+    /// What a claim has to follow.
+    Holder {
+        epoch: Option<i64>,
+    },
+    /// What a begin has to follow.
+    LastTransaction {
+        id: Option<TransactionId>,
+    },
     Done,
 }
 
@@ -103,6 +127,8 @@ pub(crate) struct Begin {
     pub(crate) key: Option<RequestKey>,
     /// The only step of a single request.
     pub(crate) write: Option<Write>,
+    /// The last transaction of the name. A long transaction begins only if this is right.
+    pub(crate) follows: Option<TransactionId>,
 }
 
 /// One holder of a transactional id.
@@ -214,10 +240,8 @@ pub(crate) struct Ended {
     pub(crate) is_visible: bool,
     pub(crate) durability: Durability,
     pub(crate) key: Option<RequestKey>,
-    /// Empty without a key.
-    pub(crate) results: String,
-    /// How long the outcomes of its owner are remembered.
-    pub(crate) window_ms: i64,
+    /// `None` without a key, and if the coordinator had no memory for them.
+    pub(crate) results: Option<String>,
 }
 
 /// A transaction that has batches and no marker in a partition.

@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, join_all};
+use parking_lot::Mutex;
 use tidegate_types::Offset;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::calls::Call;
 use super::decisions::Ending;
+use super::fences::Fences;
 use crate::append::{Marker, MarkerReceipt};
 use crate::coordinator::Coordinators;
 use crate::error::{AbortReason, Error};
@@ -26,6 +28,7 @@ pub(crate) struct MarkerSender {
     leaders: Arc<Leaders>,
     groups: Arc<Coordinators<GroupCoordinator>>,
     quorum: Arc<dyn MetadataQuorum>,
+    fences: Arc<Mutex<Fences>>,
 }
 
 impl MarkerSender {
@@ -34,7 +37,27 @@ impl MarkerSender {
         groups: Arc<Coordinators<GroupCoordinator>>,
         quorum: Arc<dyn MetadataQuorum>,
     ) -> Self {
-        Self { leaders, groups, quorum }
+        Self { leaders, groups, quorum, fences: Arc::default() }
+    }
+
+    /// Notes each fence when it happens, so that it does not count from the next commit.
+    pub(crate) async fn watch_fences(self) {
+        let mut metadata = self.quorum.watch();
+        metadata.mark_changed();
+        while metadata.changed().await.is_ok() {
+            self.fences.lock().note(&metadata.borrow_and_update().image, Instant::now());
+        }
+    }
+
+    /// Whether a replaced replica may still answer readers of a partition, without its last marker.
+    fn has_stale_replica(&self, of: &PartitionRef) -> bool {
+        let mut fences = self.fences.lock();
+        let image = Arc::clone(&self.quorum.watch().borrow().image);
+        let now = Instant::now();
+        fences.note(&image, now);
+
+        let state = image.topic(of.topic.as_str()).and_then(|topic| topic.partition(of.partition));
+        state.is_some_and(|state| fences.may_serve(&state.replicas, now))
     }
 
     /// Carries out the effects of a coordinator.
@@ -86,6 +109,8 @@ impl MarkerSender {
 
         let outcome = reason.map_or("committed", AbortReason::as_str);
         metrics::counter!("tidegate_transactions_total", "outcome" => outcome).increment(1);
-        Call::Marked { id, is_visible }
+
+        let may_be_missed = reason.is_none() && markers.iter().any(|it| self.has_stale_replica(&it.of));
+        Call::Marked { id, is_visible: is_visible && !may_be_missed }
     }
 }

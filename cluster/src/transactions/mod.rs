@@ -13,11 +13,15 @@
 //! | [`calls`] | the calls and their replies |
 //! | [`state`], [`log_record`] | a producer with its last transaction; its record |
 //! | [`producers`], [`outcomes`] | all producers with their limits; ended transactions, for repeated requests |
+//! | [`keys`] | the keys of committed requests, which outlast their results |
 //! | [`decisions`] | the pure rules |
 //! | [`machine`], [`markers`] | the rules on the host of coordinators; sending markers |
+//! | [`fences`] | which replaced nodes may still answer readers |
 
 mod calls;
 mod decisions;
+mod fences;
+mod keys;
 mod log_record;
 mod machine;
 mod markers;
@@ -30,6 +34,7 @@ pub(crate) use self::calls::{
     Written,
 };
 pub use self::calls::{NamedProducer, TransactionDescription, TransactionPartition, TransactionState};
+pub(crate) use self::keys::WINDOW;
 pub(crate) use self::machine::{TRANSACTIONS_TOPIC, TransactionCoordinator};
 pub(crate) use self::markers::MarkerSender;
 pub(crate) use self::state::PARTITIONS_MAX;

@@ -1,18 +1,16 @@
 //! The ended transactions that a client may ask about: long ones, and committed requests with a key.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::time::Duration;
 
 use tidegate_types::{Timestamp, TransactionId};
 use tokio::time::Instant;
 
 use super::calls::Ended;
+use super::keys::{Keys, WINDOW};
 use super::state::age;
 use crate::security::principal::Principal;
 
-/// How long an outcome is remembered, if there is memory for it. The log keeps it for longer.
-pub(super) const WINDOW: Duration = Duration::from_secs(600);
-/// The memory of one coordinator. Beyond it, the owner with the most loses its oldest outcomes.
+/// The memory of one coordinator. Beyond it, the owner with the most loses its oldest outcomes, but no key.
 const BYTES_MAX: usize = 8 << 20;
 /// About the memory of an outcome without its results.
 const OUTCOME_BYTES: usize = 320;
@@ -20,7 +18,7 @@ const OUTCOME_BYTES: usize = 320;
 #[derive(Debug, Clone, Default)]
 pub(super) struct Outcomes {
     by_id: BTreeMap<TransactionId, Box<Ended>>,
-    by_key: BTreeMap<i64, TransactionId>,
+    pub(super) keys: Keys,
     owners: BTreeMap<Option<Principal>, OwnerQueue>,
     bytes: usize,
     /// The latest begin of a forgotten long transaction, or of one whose records the log may have lost.
@@ -31,14 +29,11 @@ pub(super) struct Outcomes {
 struct OwnerQueue {
     oldest_first: VecDeque<Remembered>,
     bytes: usize,
-    /// The age of the last forgotten outcome, if that was forgotten for lack of memory.
-    short_window: Option<Duration>,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Remembered {
     id: TransactionId,
-    ended_at: Timestamp,
     /// `None` during the replay.
     until: Option<Instant>,
 }
@@ -48,8 +43,9 @@ impl Outcomes {
         self.by_id.get(&id).map(AsRef::as_ref)
     }
 
-    pub(super) fn with_key(&self, key: i64) -> Option<&Ended> {
-        self.get(*self.by_key.get(&key)?)
+    pub(super) fn with_key(&self, key: i64) -> Option<Ended> {
+        let brief = self.keys.get(key)?;
+        Some(self.get(brief.id).cloned().unwrap_or(brief))
     }
 
     /// Whether a commit of this transaction would still be remembered.
@@ -58,17 +54,12 @@ impl Outcomes {
         !id.is_single_request && is_recent && id.begun_at > self.forgotten_until
     }
 
-    /// The outcome with the time for which those of its owner are remembered.
-    pub(super) fn with_window(&self, ended: Ended) -> Ended {
-        let window = self.owners.get(&ended.owner).and_then(|queue| queue.short_window).unwrap_or(WINDOW);
-        Ended { window_ms: i64::try_from(window.as_millis()).unwrap_or(i64::MAX), ..ended }
-    }
-
     /// Notes the time of a record in the log. Compaction may have removed decisions that are much older, also if this
     /// node's clock is behind.
     pub(super) fn note_record(&mut self, written_at: Timestamp) {
         let window_ms = i64::try_from(WINDOW.as_millis()).unwrap_or(i64::MAX);
         self.note_forgotten(Timestamp::from_millis(written_at.millis().saturating_sub(window_ms)));
+        self.keys.note_record(written_at);
     }
 
     fn note_forgotten(&mut self, begun_at: Timestamp) {
@@ -76,7 +67,7 @@ impl Outcomes {
     }
 
     /// Remembers an outcome, unless nobody can ask for it. `now` is `None` during the replay.
-    pub(super) fn add(&mut self, ended: Ended, ended_at: Timestamp, now: Option<Instant>) {
+    pub(super) fn add(&mut self, ended: Ended, now: Option<Instant>) {
         let id = ended.id;
         let key = ended.key.filter(|_| ended.reason.is_none());
         if (id.is_single_request && key.is_none()) || self.by_id.contains_key(&id) {
@@ -84,17 +75,18 @@ impl Outcomes {
         }
 
         let queue = self.owners.entry(ended.owner.clone()).or_default();
-        queue.oldest_first.push_back(Remembered { id, ended_at, until: now.map(|now| now + WINDOW) });
+        queue.oldest_first.push_back(Remembered { id, until: now.map(|now| now + WINDOW) });
         queue.bytes += bytes_of(&ended);
         self.bytes += bytes_of(&ended);
-        self.by_key.extend(key.map(|key| (key.id, id)));
+        if let Some(key) = key {
+            self.keys.add(key, &ended);
+        }
         self.by_id.insert(id, Box::new(ended));
 
         while self.bytes > BYTES_MAX
             && let Some(queue) = self.owners.values_mut().max_by_key(|queue| queue.bytes)
             && let Some(oldest) = queue.oldest_first.pop_front()
         {
-            queue.short_window = Some(age(oldest.ended_at, ended_at).min(WINDOW));
             self.forget(oldest.id);
         }
     }
@@ -110,7 +102,6 @@ impl Outcomes {
         let mut expired = Vec::new();
         for queue in self.owners.values_mut() {
             while let Some(oldest) = queue.oldest_first.pop_front_if(|oldest| oldest.until <= Some(now)) {
-                queue.short_window = None;
                 expired.push(oldest.id);
             }
         }
@@ -126,14 +117,12 @@ impl Outcomes {
             queue.bytes -= bytes_of(&ended);
         }
 
-        match ended.key {
-            Some(key) if self.by_key.get(&key.id) == Some(&id) => _ = self.by_key.remove(&key.id),
-            Some(_) => {}
-            None => self.note_forgotten(id.begun_at),
+        if ended.key.is_none() {
+            self.note_forgotten(id.begun_at);
         }
     }
 }
 
 fn bytes_of(ended: &Ended) -> usize {
-    OUTCOME_BYTES + ended.results.len()
+    OUTCOME_BYTES + ended.results.as_ref().map_or(0, String::len)
 }

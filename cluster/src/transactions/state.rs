@@ -137,8 +137,7 @@ impl Producer {
             is_visible: transaction.is_visible,
             durability: transaction.durability,
             key: transaction.key,
-            results: transaction.key.map(|_| transaction.results.clone()).unwrap_or_default(),
-            window_ms: 0,
+            results: transaction.key.map(|_| transaction.results.clone()),
         })
     }
 
@@ -174,8 +173,7 @@ impl Ended {
             is_visible: false,
             durability: Durability::Fsync,
             key: None,
-            results: String::new(),
-            window_ms: 0,
+            results: None,
         }
     }
 

@@ -89,6 +89,7 @@ impl PartitionLog {
             || !self.producer_files.stale_indexes.is_empty();
         let resumed = match saved.filter(|_| at >= first) {
             Some(saved) if saved.is_used() => self.with_aborts(saved, first)?,
+            Some(saved) if saved.end() == at => Some(saved),
             Some(_) => Some(Transactions::starting_at(at)),
             None => None,
         };
@@ -219,7 +220,8 @@ impl Replay {
     /// The first damage in a log with transactions. It may hide an abort, and readers would get its records.
     pub(super) fn finish(self, log_end: Offset) -> Result<Transactions, Error> {
         if !self.had_transactions {
-            return Ok(Transactions::starting_at(log_end));
+            let is_complete = self.damage.is_none() && self.end() == log_end;
+            return Ok(if is_complete { self.transactions } else { Transactions::starting_at(log_end) });
         }
         let Some(damage) = self.damage else { return Ok(self.transactions) };
         tracing::error!(%damage, "the outcomes of transactions cannot be read; `log repair --cut` cuts the log there");

@@ -11,7 +11,7 @@ use super::window::{ReadMode, ReadResult};
 use crate::Error;
 use crate::transactions::{AbortedBatches, AbortedList, AbortedTransaction, OpenTransaction, StableEnds, end_of};
 
-/// The most ranges in one result. Sending each takes a system call.
+/// The most ranges in one result. They stay in memory until the client has read them.
 const RANGES_MAX: usize = 1024;
 /// The most offsets whose headers [`LogReader::tail`] holds at a time.
 const TAIL_OFFSETS_MAX: u64 = 1 << 14;

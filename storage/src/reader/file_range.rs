@@ -32,7 +32,7 @@ pub struct FileRange {
 const SAMPLE_BYTES: usize = 128 << 10;
 /// Bytes after a range that the disk is asked to read ahead.
 const AHEAD_BYTES: u64 = 4 << 20;
-/// Size of the buffer that is used to read pages into the cache.
+/// Size of the buffer that is used to read pages into the cache, or several ranges at once.
 const SCRATCH_BYTES: usize = 128 << 10;
 
 impl FileRange {
@@ -73,9 +73,43 @@ impl FileRange {
     /// # Errors
     /// The system's; [`io::ErrorKind::UnexpectedEof`] if the file has become shorter.
     pub fn read(&self) -> io::Result<Vec<u8>> {
-        let mut bytes = vec![0; usize::try_from(self.bytes).map_err(io::Error::other)?];
+        let mut bytes = vec![0; in_memory(self.bytes)?];
         crate::io::read_exact_at(self.file.as_ref(), &mut bytes, self.position)?;
         Ok(bytes)
+    }
+
+    /// Reads ranges back to back. Neighbours in a file take one system call together. Waits for the disk.
+    ///
+    /// # Errors
+    /// As [`FileRange::read`].
+    pub fn read_all(mut ranges: &[Self]) -> io::Result<Vec<u8>> {
+        if let [only] = ranges {
+            return only.read();
+        }
+
+        let mut all = Vec::with_capacity(in_memory(ranges.iter().map(Self::bytes).sum())?);
+        while let [first, later @ ..] = ranges {
+            let mut span = first.clone();
+            let (neighbours, rest) = ranges.split_at(1 + later.iter().take_while(|next| span.reach(next)).count());
+            let bytes = span.read()?;
+            for range in neighbours {
+                all.extend_from_slice(&bytes[in_memory(range.position - span.position)?..][..in_memory(range.bytes)?]);
+            }
+            ranges = rest;
+        }
+        Ok(all)
+    }
+
+    /// Grows to the end of `next` if that is later in the same file, and near. Returns whether it is.
+    fn reach(&mut self, next: &Self) -> bool {
+        let end = next.position + next.bytes;
+        let is_near = Arc::ptr_eq(&self.file, &next.file)
+            && self.position + self.bytes <= next.position
+            && end - self.position <= SCRATCH_BYTES as u64;
+        if is_near {
+            self.bytes = end - self.position;
+        }
+        is_near
     }
 
     /// Whether samples of the range are in the page cache. Does not wait for the disk.
@@ -109,6 +143,10 @@ impl FileRange {
         }
         Ok(())
     }
+}
+
+fn in_memory(bytes: u64) -> io::Result<usize> {
+    usize::try_from(bytes).map_err(io::Error::other)
 }
 
 /// The result of [`LogReader::locate`].

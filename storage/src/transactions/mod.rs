@@ -108,6 +108,16 @@ impl Transactions {
         Self { end, records_end: end, ..Self::default() }
     }
 
+    /// The state of a log without transactions whose last offsets have no records.
+    pub(crate) fn ending_with(empty: Range<Offset>) -> Self {
+        Self { end: empty.end, records_end: empty.start, ..Self::default() }
+    }
+
+    /// The offsets after the last plain or committed record.
+    pub(crate) fn after_records(&self) -> Range<Offset> {
+        self.records_end..self.end
+    }
+
     pub(crate) fn end(&self) -> Offset {
         self.end
     }
@@ -143,11 +153,17 @@ impl Transactions {
     /// Markers below the offset of [`Transactions::acknowledge`] count for any high watermark.
     pub(crate) fn stable_ends(&self, high_watermark: Offset) -> StableEnds {
         let later = self.changes.partition_point(|change| change.from <= high_watermark);
-        let limits = self.changes.get(later.saturating_sub(1)).map_or(StableEnds::UNLIMITED, |change| change.limits);
+        let limits = self.changes.get(later.saturating_sub(1)).map_or(self.idle_limits(), |change| change.limits);
         StableEnds {
             last_stable: limits.last_stable.min(high_watermark),
             records_end: limits.records_end.min(high_watermark),
         }
+    }
+
+    /// The limits while no transaction is open.
+    fn idle_limits(&self) -> StableEnds {
+        let records_end = if self.records_end < self.end { self.records_end } else { Offset::MAX };
+        StableEnds { records_end, ..StableEnds::UNLIMITED }
     }
 
     /// Forgets what only lower high watermarks need.
@@ -165,17 +181,21 @@ impl Transactions {
         let first = header.first_offset();
         let end = end_of(header);
         if first > self.end {
-            // A follower fills this gap with a plain batch, and must get the same ends.
+            // A follower fills this gap with an empty batch, and must get the same ends.
             self.note_plain(self.end..first);
         }
-        self.end = end;
         if !header.is_transactional() {
+            // Compaction and restores leave empty batches, also in the place of markers.
+            if header.record_count != 0 {
+                self.records_end = end;
+            }
             return self.note_plain(first..end);
         }
 
         if !self.is_used() {
-            self.changes.push_back(Change { from: Offset::ZERO, limits: StableEnds::UNLIMITED });
+            self.changes.push_back(Change { from: Offset::ZERO, limits: self.idle_limits() });
         }
+        self.end = end;
         match outcome {
             Some(outcome) => self.note_marker(header, outcome),
             None if header.is_control() => {}
@@ -184,15 +204,15 @@ impl Transactions {
 
         let limits = match self.open.first_key_value() {
             Some((first, oldest)) => StableEnds { last_stable: *first, records_end: oldest.records_before },
-            None => StableEnds { records_end: self.records_end, ..StableEnds::UNLIMITED },
+            None => self.idle_limits(),
         };
         self.change_after(first, limits);
     }
 
     fn note_plain(&mut self, offsets: Range<Offset>) {
-        self.records_end = offsets.end;
+        self.end = offsets.end;
         if self.open.is_empty() {
-            self.change_after(offsets.start, StableEnds::UNLIMITED);
+            self.change_after(offsets.start, self.idle_limits());
         }
     }
 

@@ -144,3 +144,26 @@ fn an_acknowledgement_waits_for_the_sync_of_each_follower() {
         assert!(start.elapsed() >= DELAY, "{bytes} bytes were acknowledged before the follower had synced them");
     }
 }
+
+/// The old leader can call the others, so its lease is new when it is fenced. It gets no metadata any more.
+#[test]
+fn a_replaced_leader_misses_no_visible_commit() {
+    let mut nodes = Nodes::new(3).unwrap().with_links().unwrap();
+    let controller = nodes.start_all().unwrap();
+    let [replaced, other] = others(controller);
+    place(&nodes, "t", &[&[replaced, controller, other]], &json!({}));
+    let at = nodes.at;
+    let commit = |value: &str| {
+        let body = json!({"produce": [{"topic": "t", "records": [{"value": value}]}]});
+        let answer = at.call(controller, "POST", "/v1/transactions/execute", &body).ok()?;
+        (answer.json()["visible"] == true).then_some(())
+    };
+    nodes.until("the first commit is visible", || commit("first")).unwrap();
+
+    nodes.network(|network| network.blocked.extend([[controller, replaced], [other, replaced]])).unwrap();
+    nodes.logs(controller, &format!("node {replaced} is fenced")).unwrap();
+    nodes.until("the second commit is visible", || commit("second")).unwrap();
+
+    let read = at.call(replaced, "GET", &format!("{RECORDS}?offset=0"), &Value::Null).unwrap();
+    assert!(read.status == 503 || read.text().contains("second"), "{}", read.text());
+}

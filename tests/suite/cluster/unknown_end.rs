@@ -10,13 +10,15 @@ use tidegate_tests::nodes::Nodes;
 
 use super::{command, fault, must, place, write};
 
-/// Node 2 becomes the only replica left, and has forgotten that the records were acknowledged. Returns the end of the
-/// log.
-fn elect_forgetful_replica(nodes: &mut Nodes) -> u64 {
-    place(nodes, "t", &[&[3, 2]], &json!({}));
+/// Writes records to partition 0 of a new topic with these replicas. Returns the end of the log.
+fn fill(nodes: &Nodes, partitions: &[&[u8]]) -> u64 {
+    place(nodes, "t", partitions, &json!({}));
     (0..3).for_each(|n| write(nodes, 3, "t", &json!(n)));
-    let end = must(nodes, 3, "GET", "/v1/topics/t", &Value::Null)["partitions"][0]["latest_offset"].as_u64().unwrap();
+    must(nodes, 3, "GET", "/v1/topics/t", &Value::Null)["partitions"][0]["latest_offset"].as_u64().unwrap()
+}
 
+/// Leaves the partition without a leader. Node 2 has forgotten that the records were acknowledged.
+fn lose_leader(nodes: &mut Nodes) {
     nodes.kill_all().unwrap();
     // A checkpoint may have saved the end just before the kill.
     fs::remove_file(nodes.data(2).join("replication-offset-checkpoint")).unwrap();
@@ -25,6 +27,9 @@ fn elect_forgetful_replica(nodes: &mut Nodes) -> u64 {
     nodes.shows(2, "/readyz", |_| true).unwrap();
 
     fault(nodes, 2, "no-leader");
+}
+
+fn elect_forgetful_replica(nodes: &Nodes) {
     must(
         nodes,
         2,
@@ -33,7 +38,6 @@ fn elect_forgetful_replica(nodes: &mut Nodes) -> u64 {
         &json!({"kind": "unclean", "partitions": [{"topic": "t", "partition": 0}]}),
     );
     fault(nodes, 1, "not-enough-replicas");
-    end
 }
 
 /// What the API of a node says about the end.
@@ -58,6 +62,16 @@ fn answers(nodes: &Nodes, node: u8, end: u64) -> Value {
         "new reader": get("/partitions/0/records?at=latest").json()["next_offset"],
         "new group": must(nodes, node, "GET", &format!("{group}/offsets"), &Value::Null)["offsets"][0]["next_offset"],
         "reset": reset.status,
+        "end of a page": get("/partitions/0/records?offset=0").json()["last_stable_offset"],
+        "end of batches": get("/partitions/0/batches?offset=0").header("last-stable-offset"),
+        "filter": get("/partitions/0/records?offset=0&key=k").json()["stopped_by"],
+        "offsets": get("/partitions/0/offsets").status,
+        "earliest offset is flagged": get("/partitions/0/offsets?at=earliest").json()["end_unknown"],
+        "tail": get("/partitions/0/records?tail=1").status,
+        "page by time": get("/partitions/0/records?timestamp=9000000000000").status,
+        "search": nodes.at.call(node, "POST", "/v1/topics/t/search", &json!({})).unwrap().status,
+        "export": get("/export.ndjson").status,
+        "export of known offsets": get("/export.ndjson?to_offset=0").status,
     })
 }
 
@@ -69,7 +83,10 @@ fn wrong_commands(nodes: &Nodes, node: u8, scratch: &Path) -> Vec<String> {
     let backup = format!("backup create {} t", scratch.join(node.to_string()).display());
 
     let cases = [
-        ("consume t --from start", true, "too few replicas"),
+        ("consume t --from start", false, "too few replicas"),
+        ("consume t --from start --until 2", false, "leader-unavailable"),
+        ("consume t --from start --until 0", true, ""),
+        ("tail t", false, "too few replicas"),
         ("topic health t", false, "not-enough-replicas"),
         ("topic delete t", false, "an unknown number of records"),
         (seek.as_str(), false, "leader-unavailable"),
@@ -87,7 +104,9 @@ fn wrong_commands(nodes: &Nodes, node: u8, scratch: &Path) -> Vec<String> {
 #[test]
 fn a_leader_that_does_not_know_the_end_names_none() {
     let mut nodes = Nodes::running(3).unwrap();
-    let end = elect_forgetful_replica(&mut nodes);
+    let end = fill(&nodes, &[&[3, 2]]);
+    lose_leader(&mut nodes);
+    elect_forgetful_replica(&nodes);
     let scratch = tempfile::tempdir().unwrap();
 
     let expected = json!({
@@ -100,6 +119,16 @@ fn a_leader_that_does_not_know_the_end_names_none() {
         "new reader": end,
         "new group": end,
         "reset": 503,
+        "end of a page": null,
+        "end of batches": null,
+        "filter": "budget",
+        "offsets": 503,
+        "earliest offset is flagged": true,
+        "tail": 503,
+        "page by time": 503,
+        "search": 503,
+        "export": 503,
+        "export of known offsets": 200,
     });
     for node in [1, 2] {
         assert_eq!(
@@ -116,4 +145,36 @@ fn a_leader_that_does_not_know_the_end_names_none() {
         let records: usize = frames.filter_map(|frame| frame["records"].as_array().map(Vec::len)).sum();
         assert_eq!(records as u64, end);
     }
+}
+
+/// A reader that began after the whole log would get only the later steps of the transaction.
+#[test]
+fn latest_is_before_an_open_transaction() {
+    let mut nodes = Nodes::running(3).unwrap();
+    // A stream begins only if one of its partitions has a leader.
+    let first = fill(&nodes, &[&[3, 2], &[1, 2]]);
+    let begun = must(&nodes, 3, "POST", "/v1/transactions", &json!({"timeout_ms": 60_000}));
+    let step = format!("/v1/transactions/{}/steps/0", begun["transaction_id"].as_str().unwrap());
+    must(
+        &nodes,
+        3,
+        "PUT",
+        &step,
+        &json!({"produce": [{"topic": "t", "partition": 0, "records": [{"value": "open"}]}]}),
+    );
+    write(&nodes, 3, "t", &json!("held back"));
+
+    lose_leader(&mut nodes);
+    let open = || Stream::open(nodes.at.client(1), "/v1/topics/t/stream?at=latest", "").ok();
+    let mut waiting = nodes.until("the stream begins", open).unwrap();
+    elect_forgetful_replica(&nodes);
+    for node in [1, 2] {
+        let found = answers(&nodes, node, first);
+        assert_eq!([&found["new reader"], &found["new group"]], [&json!(first); 2], "node {node}");
+    }
+
+    nodes.start(3).unwrap();
+    write(&nodes, 2, "t", &json!("later"));
+    let frame = std::iter::repeat_with(|| waiting.frame().unwrap()).find(|frame| frame["records"][0].is_object());
+    assert_eq!(frame.unwrap()["records"][0]["value"], "held back");
 }

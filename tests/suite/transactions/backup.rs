@@ -50,7 +50,7 @@ fn only_committed_records_are_restored() {
     backup(log, "restore", path);
 }
 
-/// The offsets of the markers have no records after a restore. A tail skips them, but `records_end` counts them.
+/// The offsets of the markers have no records after a restore. Tails, lags and conditions skip them.
 #[test]
 fn a_restored_tail_counts_records() {
     let (_data, _node, log) = start(&[]);
@@ -59,6 +59,8 @@ fn a_restored_tail_counts_records() {
     for text in ["a", "b", "c"] {
         log.commit(&log.begin(&record("1", text, 1)), 1);
     }
+    let group = json!({"id": "g", "offsets": [{"topic": "t", "partition": 0, "next_offset": 5}]});
+    log.call("POST", "/v1/transactions/execute", &json!({"group": group}));
     backup(log, "create", path);
 
     with_restored(path, |restored| {
@@ -66,11 +68,30 @@ fn a_restored_tail_counts_records() {
         assert_eq!(tails(), ["c", "bc", "abc", "abc"]);
         let (_, out, err) = restored.run(&["tail", "t", "-n", "2"]);
         assert_eq!(out, "b\nc", "{err}");
-        assert_eq!(restored.get("offsets").json()["records_end"], 6);
+        assert_eq!(restored.get("offsets").json()["records_end"], 5);
+        assert_eq!(http::get(restored.0, "/v1/groups/g/lag").unwrap().json()["partitions"][0]["lag_records"], 0);
+        assert!(!restored.get("batches?offset=5").body.is_empty(), "older clients need the empty batch");
 
         let body = json!({"records": record("1", "d", 1)});
-        restored.call("POST", "/v1/topics/t/partitions/0/records?expected_offset=6", &body);
+        restored.call("POST", "/v1/topics/t/partitions/0/records?expected_offset=5", &body);
         assert_eq!(tails(), ["d", "cd", "bcd", "abcd"]);
+    });
+}
+
+/// A restore also fills the offsets of deleted records with empty batches.
+#[test]
+fn deleted_records_fail_a_condition() {
+    let (_data, _node, log) = start(&[]);
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().to_str().unwrap();
+    log.produce(&record("1", "a", 1));
+    log.call("POST", "/v1/topics/t/partitions/0/trim", &json!({"before_offset": 1}));
+    backup(log, "create", path);
+
+    with_restored(path, |restored| {
+        let body = json!({"records": record("1", "b", 1)});
+        let refused = restored.send("POST", "/v1/topics/t/partitions/0/records?expected_offset=0", &body);
+        assert_eq!((refused.status, &refused.json()["records_end"]), (409, &json!(1)));
     });
 }
 

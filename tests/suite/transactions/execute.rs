@@ -228,3 +228,31 @@ fn an_offline_partition_keeps_no_name_busy() {
     assert_eq!([execute("a", 200), execute("b", 30_000), execute("b", 30_000)], [503, 200, 200]);
     assert_eq!(values(&caller, "b"), [1]);
 }
+
+/// The requests of one name share a coordinator. Timestamps that lie far apart make their results large.
+#[test]
+fn a_repetition_writes_nothing_after_its_results_are_dropped() {
+    let node = start();
+    let admin = &node.admin;
+    let name = post(admin, "/v1/transactional-ids/n", &Value::Null);
+    let send = |key: u32, body: &str| {
+        let request = Request::json(EXECUTE, body.to_owned()).header("idempotency-key", &key.to_string());
+        let answer = admin.send(request).unwrap();
+        assert_eq!(answer.status, 200, "{}", answer.text());
+        answer
+    };
+    let small = merged(step("a", 0), &name).to_string();
+    let first = send(0, &small).json();
+
+    let records = Vec::from_iter((0..10_000_u64).map(|number| json!({"value": 0, "timestamp": (number % 2) << 40})));
+    let large = merged(json!({"produce": [{"topic": "b", "records": records}]}), &name).to_string();
+    for key in 1..=40 {
+        send(key, &large);
+    }
+
+    let again = send(0, &small);
+    assert_eq!(values(admin, "a"), [0]);
+    assert_fields(&again.json(), &json!({"transaction_id": first["transaction_id"], "produced": []}));
+    assert_eq!(again.header("idempotency-replayed"), Some("true"));
+    assert_eq!(again.header("idempotency-window"), Some("600"));
+}

@@ -124,6 +124,28 @@ fn a_worker_copies_each_record_once() {
     assert_eq!(copier.output(), ["1", "2"]);
 }
 
+/// Equal cursors cannot refuse a repeated request, so its records need a key or a condition.
+#[test]
+fn equal_cursors_repeat_no_record() {
+    let copier = Copier::start();
+    let joined = copier.join();
+    let mut step = copy(&joined, &copier.read_ahead(&joined));
+    copier.execute(&json!({"group": step["group"]}));
+
+    step["produce"][0]["records"] = json!([{"text": "keyed"}]);
+    let problem = copier.refuses(&step, "validation-failed");
+    super::assert_fields(&problem["errors"][0], &json!({"pointer": "/group/cursor", "code": "needs-idempotency-key"}));
+    for _ in 0..2 {
+        let keyed = Request::json(super::EXECUTE, step.to_string()).header("idempotency-key", "k");
+        assert_eq!(keyed.send(copier.node.address()).unwrap().status, 200);
+    }
+
+    step["produce"][0] = json!({"topic": "t", "partition": 0, "expected_offset": 1, "records": [{"text": "if"}]});
+    copier.execute(&step);
+    copier.refuses(&step, "offset-mismatch");
+    assert_eq!(copier.output(), ["keyed", "if"]);
+}
+
 /// A worker reads ahead, and its earlier transaction is aborted. The later one must not commit that input.
 #[test]
 fn a_cursor_ahead_of_the_group_skips_no_record() {

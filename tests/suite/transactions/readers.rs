@@ -390,3 +390,30 @@ fn plain_produces_have_conditions() {
     assert_eq!(produce()["results"][0]["offset"], 5);
     assert_eq!(produce()["problem"]["code"], "offset-mismatch");
 }
+
+/// Small batches between aborted ones are copied together, and large ones still leave by `sendfile`. Both ways give the
+/// stored bytes.
+#[test]
+fn scattered_batches_are_sent_from_memory() {
+    let (_data, node, log) = start(&[]);
+    // Some gaps and batches are longer than one read.
+    let sizes = [[1; 2]; 20].into_iter().chain([[200_000, 1], [1, 300_000], [1, 1]]).chain([[1, 60_000]; 6]);
+    for [aborted, kept] in sizes {
+        log.abort(&log.begin(&record("1", &"X".repeat(aborted), 0)));
+        log.produce(&record("1", &"a".repeat(kept), 0));
+    }
+
+    for (offset, path) in [(0, "copy"), (69, "sendfile")] {
+        let all = log.get(&format!("batches?offset={offset}&isolation=read_uncommitted")).body;
+        let batches = StoredBatches::new(all.into()).map(Result::unwrap);
+        let kept = batches.filter(|batch| batch.header.is_control() || !batch.header.is_transactional());
+        let wanted = Vec::from_iter(kept.map(|batch| batch.bytes().to_vec())).concat();
+
+        let copied = || http::metric(node.address(), "tidegate_fetch_bytes_total{path=\"copy\"}").unwrap();
+        let before = copied();
+        let answer = log.get(&format!("batches?offset={offset}"));
+        assert_eq!(answer.header("next-offset"), Some("87"));
+        assert!(answer.body == wanted, "{path}: {} of {} bytes", answer.body.len(), wanted.len());
+        assert_eq!(copied() > before, path == "copy", "{path}");
+    }
+}

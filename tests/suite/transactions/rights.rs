@@ -102,8 +102,8 @@ fn names_need_their_right() {
     assert!(node.admin.alter("add", "alice", &["allow read transactional_id x"]).is_err());
 
     let mut slow = alice.mint(&json!({"rate": {"requests_per_second": 1}})).unwrap().socket().unwrap();
-    let abort = json!({"op": "abort", "id": 1, "transaction_id": "x"});
-    assert!((0..50).any(|_| ask(&mut slow, &abort, "error")["problem"]["code"] == "quota-exceeded"));
+    let begin = json!({"op": "begin", "id": 1, "timeout_ms": 0});
+    assert!((0..50).any(|_| ask(&mut slow, &begin, "error")["problem"]["code"] == "quota-exceeded"));
 }
 
 /// A page that has guessed the id must not commit half of what its backend writes.
@@ -120,4 +120,27 @@ fn a_token_reaches_only_the_transactions_of_its_scope() {
     let own = Long::written(&page, &json!({}));
     assert_eq!(listed(&page, ""), [own.id.as_str()]);
     assert_eq!(own.by(&renewed).commit(1)["state"], "committed");
+}
+
+/// One step uses up the bytes of 100 seconds.
+#[test]
+fn a_used_up_quota_admits_commits_and_aborts() {
+    let node = start();
+    let admin = &node.admin;
+    let alice = admin.user("alice", &[WRITER[0], "allow write topic b"]).unwrap();
+    let quota = json!({"principal": "User:alice", "rate": {"bytes_in_per_second": 1_000}});
+    admin.must("PUT", "/v1/security/quotas", &quota).unwrap();
+
+    let socket = &mut alice.socket().unwrap();
+    let longs = [(); 4].map(|()| Long::written(&alice, &json!({})));
+    let large = json!({"produce": [{"topic": "b", "records": [{"text": "x".repeat(100_000)}]}]});
+    alice.must("PUT", &longs[0].path("/steps/1"), &large).unwrap();
+    assert_eq!(longs[1].step(1, &step("a", 2))["code"], "quota-exceeded");
+    assert_eq!(ask(socket, &json!({"op": "begin", "id": 0}), "error")["problem"]["code"], "quota-exceeded");
+
+    assert_fields(&longs[0].commit(2), &json!({"state": "committed"}));
+    assert_fields(&longs[1].abort(), &json!({"state": "aborted"}));
+    ask(socket, &json!({"op": "commit", "id": 1, "transaction_id": longs[2].id, "steps": 1}), "committed");
+    ask(socket, &json!({"op": "abort", "id": 2, "transaction_id": longs[3].id}), "aborted");
+    wait::until("the records are visible", || values(admin, "a") == [0, 0]);
 }

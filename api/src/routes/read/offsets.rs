@@ -80,6 +80,11 @@ struct PartitionOffsets {
     /// The offset after the last record that can be read. Markers and aborted records do not count.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     records_end: u64,
+    /// Present and true while the leader does not know the end of the partition. `latest_offset`, `last_stable_offset`
+    /// and `records_end` are then only lower bounds.
+    #[schema(nullable = false)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    end_unknown: Option<bool>,
     /// The partition's leader epoch.
     leader_epoch: i32,
     /// The offset for `at` or `timestamp`. Absent without these parameters, and if no record matches.
@@ -100,6 +105,7 @@ impl PartitionOffsets {
             latest_offset: offsets.latest.get(),
             last_stable_offset: offsets.last_stable.get(),
             records_end: offsets.records_end.get(),
+            end_unknown: (!offsets.is_end_known).then_some(true),
             leader_epoch: offsets.leader_epoch.get(),
             offset: offsets.answer.map(|(offset, _)| offset.get()),
             timestamp: offsets.answer.and_then(|(_, timestamp)| timestamp).map(|timestamp| timestamp.millis()),
@@ -110,7 +116,7 @@ impl PartitionOffsets {
 /// Look up offsets
 ///
 /// Returns the earliest and latest offset of a partition. With `at` or `timestamp`, it also returns the matching
-/// offset.
+/// offset. A leader that does not know its end answers only `at=earliest`, and a `timestamp` that it finds.
 #[utoipa::path(
     get, path = "/v1/topics/{topic}/partitions/{partition}/offsets", operation_id = "getOffsets", tag = "records",
     params(PartitionPath, OffsetsQuery),

@@ -45,8 +45,8 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
 /// commits nothing, and the problem's `pointer` names the part that is wrong. After 504 the outcome is unknown.
 ///
 /// A request with an `Idempotency-Key` can be repeated: it gets the first answer, whatever its conditions say now. A
-/// member whose cursor advances needs no key, because its repeated request gets 409 `offset-changed`. A `group` needs
-/// `read` on the group and on its topics.
+/// member whose cursor advances needs no key, because its repeated request gets 409 `offset-changed`. If the cursor
+/// does not advance, records need a key or a condition. A `group` needs `read` on the group and on its topics.
 #[utoipa::path(
     post, path = "/v1/transactions/execute", operation_id = "executeTransaction", tag = "transactions",
     params(KeyHeader), request_body(content = ExecuteTransaction, content_type = "application/json"),

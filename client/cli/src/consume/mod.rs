@@ -101,9 +101,9 @@ pub(crate) fn finish(result: Result<(), Failure>, show: &mut Show<'_>) -> Result
 async fn consume(arguments: &Arguments, invocation: &Invocation, show: &mut Show<'_>) -> Result<(), Failure> {
     let client = invocation.client()?;
     let topic = invocation.watched(client.describe_topic(&arguments.topic)).await?;
-    let known = known(&client, &topic, &arguments.partitions, &invocation.output).await?;
     let range = Range { from: arguments.from, until: arguments.until, follow: arguments.follow };
     let now = SystemClock::new().wall().millis();
+    let known = known(&topic, &arguments.partitions, &range)?;
     let spans = spans(&client, &topic.name, &known, &range, now).await?;
     let key = arguments.key.as_ref().map(|key| Bytes::copy_from_slice(key.as_bytes()));
     // With a key, the number of records to read is not known.

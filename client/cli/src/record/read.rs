@@ -15,7 +15,6 @@ use tidegate_client::{
 use super::position::PositionArgument;
 use super::span::{Known, Range, Span};
 use crate::failure::Failure;
-use crate::terminal::output::Output;
 
 /// Bytes that are fetched ahead.
 const PREFETCH_BYTES: usize = 16 << 20;
@@ -168,14 +167,9 @@ pub(crate) fn require_partitions(topic: &TopicDescription, partitions: &[u32]) -
 /// Returns the offsets of the selected partitions, or of all.
 ///
 /// # Errors
-/// [`Failure::NotFound`] for a missing partition, [`Failure::TooLate`] for one without a leader; errors of the
-/// requests.
-pub(crate) async fn known(
-    client: &Client,
-    topic: &TopicDescription,
-    partitions: &[u32],
-    output: &Output,
-) -> Result<Vec<Known>, Failure> {
+/// [`Failure::NotFound`] for a missing partition, [`Failure::TooLate`] for one without a leader, or if `range` needs an
+/// end that the leader does not know.
+pub(crate) fn known(topic: &TopicDescription, partitions: &[u32], range: &Range) -> Result<Vec<Known>, Failure> {
     require_partitions(topic, partitions)?;
 
     let mut known = Vec::new();
@@ -184,14 +178,12 @@ pub(crate) async fn known(
         let offline =
             || Failure::TooLate(format!("partition {partition} has no leader now, so its offsets are not known"));
         let earliest = described.earliest_offset.ok_or_else(offline)?;
-        let latest = if let Some(latest) = described.readable_end() {
-            latest
-        } else {
-            output.note(&format!(
-                "partition {partition} has too few replicas: its last records may be missing until they return"
-            ));
-            client.offsets(&topic.name, partition, None).await?.last_stable_offset
-        };
+        let latest = described.readable_end().or((!range.needs_end()).then_some(u64::MAX)).ok_or_else(|| {
+            Failure::TooLate(format!(
+                "partition {partition} has too few replicas to know its end: try again later, or use \
+                 `tidegate consume --from start --follow`"
+            ))
+        })?;
         known.push(Known { partition, earliest, latest });
     }
     Ok(known)

@@ -9,7 +9,7 @@ pub(crate) struct Known {
     pub(crate) partition: u32,
     /// The first stored offset.
     pub(crate) earliest: u64,
-    /// The last stable offset.
+    /// The last stable offset; `u64::MAX` if the leader does not know it and the range does not need it.
     pub(crate) latest: u64,
 }
 
@@ -82,6 +82,12 @@ impl Range {
             None => (!self.follow).then_some(latest),
         };
         Ok(Span { partition, next, end, end_time })
+    }
+
+    /// Whether the range depends on the present end of a partition.
+    pub(crate) fn needs_end(&self) -> bool {
+        let is_from_end = |point| matches!(point, PositionArgument::End | PositionArgument::BeforeEnd(_));
+        is_from_end(self.from) || self.until.map_or(!self.follow, is_from_end)
     }
 
     /// Refuses a range that ends before it begins, as far as this is known without the partitions.

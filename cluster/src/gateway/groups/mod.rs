@@ -333,7 +333,7 @@ impl Gateway {
             let leader_epoch = log.as_ref().ok().map(|log| log.epoch);
             let next_offset = match start {
                 GroupStart::Earliest => log.map_or(Offset::ZERO, |log| log.log_start),
-                GroupStart::Latest => log.map(|log| log.known_end().map_or(log.log_end, |_| log.last_stable))?,
+                GroupStart::Latest => log?.latest_start,
             };
             starts.push((Position { topic, partition: at.partition, next_offset, leader_epoch }, at.topic));
         }

@@ -8,7 +8,7 @@ use crate::error::{CommitError, Error};
 use crate::gateway::Gateway;
 use crate::gateway::topics::violation;
 use crate::groups::OffsetCommit;
-use crate::subscription::{OffsetReset, StartPosition, resolve};
+use crate::subscription::{OffsetReset, ReadBound, StartPosition, resolve};
 
 /// Partitions of one reset. Their offsets are written as one batch.
 const PARTITIONS_MAX: usize = 10_000;
@@ -73,7 +73,7 @@ impl Gateway {
                 let after = match to {
                     ResetTarget::At(StartPosition::Offset(offset)) => within(offset),
                     ResetTarget::At(position) => {
-                        resolve(&open, position, OffsetReset::Error, latest, self.now()).await?
+                        resolve(&open, position, OffsetReset::Error, ReadBound::LastStable, self.now()).await?
                     }
                     ResetTarget::Shift(by) => {
                         let next =

@@ -52,6 +52,13 @@ pub(crate) struct PreparedOffsets {
     offsets: TransactionalOffsets,
 }
 
+impl PreparedOffsets {
+    /// Whether they are of a member that advances in no partition.
+    pub(crate) fn has_equal_cursors(&self) -> bool {
+        self.offsets.member.is_some() && self.offsets.commits.is_empty()
+    }
+}
+
 impl Gateway {
     /// Checks the rights and the offsets. It writes none of them.
     pub(crate) async fn prepare_offsets(&self, progress: GroupProgress) -> Result<PreparedOffsets, Error> {

@@ -20,7 +20,7 @@ use crate::security::password::Password;
 use crate::security::principal::Principal;
 use crate::security::{
     AccessError, AccountChange, AccountRejection, Accounts, CredentialFault, Direction, Identity, InFlight, Operation,
-    QuotaKind, Resource, ResourceType, Revision, Token, TokenKind, TokenSecret,
+    QuotaKind, RequestKind, Resource, ResourceType, Revision, Token, TokenKind, TokenSecret,
 };
 
 /// A token that is younger than this may come from metadata that this node does not have yet. The time includes the
@@ -294,8 +294,8 @@ impl Gateway {
     ///
     /// # Errors
     /// [`AccessError::QuotaExceeded`], [`AccessError::Unauthenticated`].
-    pub fn admit(&self, holds: bool) -> Result<InFlight, Error> {
-        Ok(self.rights_of(Ok(InFlight::default()), |rights, context| rights.admit(context.clock, holds))??)
+    pub fn admit(&self, kind: RequestKind, holds: bool) -> Result<InFlight, Error> {
+        Ok(self.rights_of(Ok(InFlight::default()), |rights, context| rights.admit(context.clock, kind, holds))??)
     }
 
     /// Counts something that was admitted before as in flight again, until the result is dropped.

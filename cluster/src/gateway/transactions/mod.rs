@@ -27,7 +27,7 @@ use crate::metadata::image::Topic;
 use crate::peer::message::json;
 use crate::security::{Operation, Resource};
 use crate::transactions::{
-    Access, Begin, Call, Ended, NamedProducer, Reply, RequestKey, TRANSACTIONS_TOPIC, TransactionCoordinator,
+    Access, Begin, Call, Ended, NamedProducer, Reply, RequestKey, TRANSACTIONS_TOPIC, TransactionCoordinator, WINDOW,
 };
 
 /// The longest timeout of a transaction without a name.
@@ -62,7 +62,7 @@ pub struct CommittedTransaction {
     pub is_visible: bool,
     /// The weakest durability of its topics.
     pub durability: Durability,
-    /// The result of each part of a single request.
+    /// The result of each part of a single request. A replay has none if its coordinator had no memory for them.
     pub produced: Vec<ProduceResponse>,
     /// Whether an earlier request with the same key has committed it.
     pub is_replay: bool,
@@ -78,12 +78,13 @@ impl CommittedTransaction {
             durability: ended.durability,
             produced: Vec::new(),
             is_replay: false,
-            key_window_ms: ended.key.map(|_| ended.window_ms),
+            key_window_ms: ended.key.and(i64::try_from(WINDOW.as_millis()).ok()),
         }
     }
 
     fn replayed(ended: &Ended) -> Result<Self, Error> {
-        Ok(Self { produced: results::decode(&ended.results, ended.durability)?, is_replay: true, ..Self::of(ended) })
+        let produced = ended.results.as_ref().map(|text| results::decode(text, ended.durability)).transpose()?;
+        Ok(Self { produced: produced.unwrap_or_default(), is_replay: true, ..Self::of(ended) })
     }
 }
 
@@ -142,11 +143,17 @@ impl Gateway {
             (Err(refusal), Some(key)) => return self.find_committed(&options, key).await?.ok_or(refusal),
             (prepared, _) => prepared?,
         };
+        if key.is_none() && step.has_unguarded_results() {
+            let detail = "it has the offsets of from_cursor, so a repeated request would write its records again; \
+                          send an idempotency key";
+            return Err(violation("/group/cursor", "needs-idempotency-key", detail).into());
+        }
 
         // The requests of one second share a coordinator, so that their decisions share its appends.
         let second = self.now().millis().unsigned_abs() / 1_000;
         let at = self.choose_coordinator(&*self.transactions_topic().await?, &options, key, second);
-        let begin = Begin { access: self.own(), name: options.name, timeout, key, write: Some(step.write.clone()) };
+        let write = Some(step.write.clone());
+        let begin = Begin { access: self.own(), name: options.name, timeout, key, write, follows: None };
         let id = match self.ask(&at, Call::Begin(begin)).await {
             Ok(Reply::Begun(id)) => id,
             Ok(Reply::Ended(ended)) => return Ok(CommittedTransaction::replayed(&ended)?),
@@ -192,7 +199,7 @@ impl Gateway {
         let timeout = self.check_options(&options, Duration::from_secs(30))?;
         let at = self.choose_coordinator(&*self.transactions_topic().await?, &options, None, step::random());
 
-        let begin = Begin { access: self.own(), name: options.name, timeout, key: None, write: None };
+        let begin = Begin { access: self.own(), name: options.name, timeout, key: None, write: None, follows: None };
         let Reply::Begun(id) = self.ask(&at, Call::Begin(begin)).await.map_err(without_effects)? else {
             return Err(unexpected());
         };
@@ -289,7 +296,7 @@ impl Gateway {
         let topic = self.transactions_topic().await?;
         let at = PartitionRef::new(&topic, PartitionIndex::new(name.partition(topic.partition_count())));
 
-        match self.ask(&at, Call::Claim { name: name.clone(), owner: self.owner() }).await? {
+        match self.ask(&at, Call::Claim { name: name.clone(), owner: self.owner(), follows: None }).await? {
             Reply::Claimed { epoch } => Ok(epoch),
             _ => Err(unexpected()),
         }
@@ -301,14 +308,16 @@ impl Gateway {
         self.ask(at, Call::FailStep { id, is_settled: failure.is_settled }).await.is_ok()
     }
 
-    /// Calls a coordinator. The call is repeated while an earlier request is in its way.
-    async fn ask(&self, at: &PartitionRef, call: Call) -> Result<Reply, Error> {
+    /// Calls a coordinator. The call is repeated while its reply asks for that.
+    async fn ask(&self, at: &PartitionRef, mut call: Call) -> Result<Reply, Error> {
         let deadline = Instant::now() + BUSY_WAIT;
         loop {
-            match self.broker.transactions().call(at, call.clone()).await? {
-                Reply::Busy if Instant::now() < deadline => {}
-                Reply::Busy => return Err(Error::WriteTimeout),
-                reply => return Ok(reply),
+            let reply = self.broker.transactions().call(at, call.clone()).await?;
+            if !call.prepare_repeat(&reply) {
+                return Ok(reply);
+            }
+            if Instant::now() >= deadline {
+                return Err(Error::WriteTimeout);
             }
         }
     }

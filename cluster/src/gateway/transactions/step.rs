@@ -75,6 +75,15 @@ pub(super) struct PreparedStep {
     pub(super) write: Write,
 }
 
+impl PreparedStep {
+    /// Whether it has records of a member, and neither the cursors nor a condition would refuse its repetition.
+    pub(super) fn has_unguarded_results(&self) -> bool {
+        self.offsets.as_ref().is_some_and(PreparedOffsets::has_equal_cursors)
+            && !self.write.batches.is_empty()
+            && self.parts.iter().all(|part| part.expected_offset.is_none())
+    }
+}
+
 /// A step that was not written as a whole.
 #[derive(Debug)]
 pub(super) struct WriteFailure {

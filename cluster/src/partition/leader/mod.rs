@@ -34,6 +34,8 @@ pub(super) struct LeaderContext<'a> {
     pub(super) bound_epochs: &'a BoundEpochs,
     /// The number of the topic's partitions.
     pub(super) partition_count: u32,
+    /// The offset after the last record that retention, compaction or a restore may have deleted.
+    pub(super) deleted_end: Offset,
     /// Whether the log takes writes.
     pub(super) is_writable: bool,
     /// The time for records of `LogAppendTime` topics.
@@ -202,7 +204,7 @@ impl Leader {
                 return append.reply.send(Err(Error::PartitionsAdded));
             }
             // After the search for duplicates: the first copy of a request has made its own condition false.
-            Decision::Write => match transactions::check(&append, state, write.end()) {
+            Decision::Write => match transactions::check(&append, state, context.deleted_end, write.end()) {
                 Ok(()) => return self.write(append, None, write, state, context),
                 Err(error) => return append.reply.send(Err(error)),
             },

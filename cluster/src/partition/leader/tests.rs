@@ -72,6 +72,7 @@ impl Fixture {
                 config: &self.config,
                 bound_epochs: &self.bound_epochs,
                 partition_count: 2,
+                deleted_end: Offset::ZERO,
                 is_writable: true,
                 now: NOW,
                 instant: self.instant,

@@ -8,7 +8,12 @@ use crate::append::{Append, Marker, Payload};
 use crate::error::{Error, TransactionError};
 
 /// Checks an append that is no duplicate.
-pub(super) fn check(append: &Append, state: &PlannedState<'_>, log_end: Offset) -> Result<(), Error> {
+pub(super) fn check(
+    append: &Append,
+    state: &PlannedState<'_>,
+    deleted_end: Offset,
+    log_end: Offset,
+) -> Result<(), Error> {
     // Copies may leave out offsets, and a follower takes no gap behind an open transaction.
     if append.payload.as_ref().and_then(Payload::required_offset).is_some() && state.has_other_open(None) {
         return Err(Error::Transaction(TransactionError::Conflict));
@@ -19,7 +24,8 @@ pub(super) fn check(append: &Append, state: &PlannedState<'_>, log_end: Offset) 
         check_batch(stamp, state)?;
     }
     if let Some(expected) = append.expected_offset {
-        check_condition(expected, stamp.map(|stamp| stamp.id), state, log_end).map_err(Error::Transaction)?;
+        check_condition(expected, stamp.map(|stamp| stamp.id), state, deleted_end, log_end)
+            .map_err(Error::Transaction)?;
     }
     Ok(())
 }
@@ -39,10 +45,12 @@ fn check_condition(
     expected: Offset,
     own_id: Option<i64>,
     state: &PlannedState<'_>,
+    deleted_end: Offset,
     log_end: Offset,
 ) -> Result<(), TransactionError> {
     let own_end = own_id.and_then(|id| state.open(id)).map_or(Offset::ZERO, |own| own.records_end);
-    let records_end = state.records_end().max(own_end);
+    // Deleted records count, because the writer may not have seen them.
+    let records_end = state.records_end().max(own_end).max(deleted_end.min(log_end));
 
     if !(records_end..=log_end).contains(&expected) {
         return Err(TransactionError::ConditionFailed { expected, records_end });

@@ -113,6 +113,8 @@ mod tests {
                 high_watermark,
                 last_stable: high_watermark,
                 records_end: high_watermark,
+                batches_end: high_watermark,
+                latest_start: high_watermark,
                 log_end,
                 synced_end: log_end,
                 role,

@@ -24,8 +24,13 @@ pub(crate) struct PartitionOffsets {
     pub(crate) high_watermark: Offset,
     /// Each transaction with records below this offset has its marker below the high watermark.
     pub(crate) last_stable: Offset,
-    /// From this offset up to `last_stable`, the log has only markers and aborted records.
+    /// The offset after the last plain or committed record below `last_stable`.
     pub(crate) records_end: Offset,
+    /// From this offset up to `last_stable`, a reader needs no batch. A log without transactions also sends its empty
+    /// batches, because older clients expect a batch for each offset.
+    pub(crate) batches_end: Offset,
+    /// Where a reader at `latest` begins: `last_stable`, or what that will be when the leader knows its end.
+    pub(crate) latest_start: Offset,
     /// The offset of the next record.
     pub(crate) log_end: Offset,
     /// Records below this offset are on the disk.
@@ -47,10 +52,13 @@ pub(crate) struct PartitionOffsets {
 }
 
 impl PartitionOffsets {
-    /// Sets `last_stable` and `records_end`, which [`HighWatermark`] does not know.
+    /// Sets the offsets that depend on transactions, which [`HighWatermark`] does not know.
     pub(crate) fn with_stable_ends(self, log: &LogReader) -> Self {
         let StableEnds { last_stable, records_end } = log.stable_ends(self.high_watermark);
-        Self { last_stable, records_end, ..self }
+        let batches_end = if records_end < last_stable && log.has_transactions() { records_end } else { last_stable };
+        let latest_start =
+            if self.known_end().is_some() { last_stable } else { log.stable_ends(self.log_end).last_stable };
+        Self { last_stable, records_end, batches_end, latest_start, ..self }
     }
 
     /// Whether the role is in effect. A new leader first waits for its followers, until all records can be read that an
@@ -110,6 +118,8 @@ impl HighWatermark {
             high_watermark: log_start,
             last_stable: log_start,
             records_end: log_start,
+            batches_end: log_start,
+            latest_start: log_start,
             log_end,
             synced_end: log_end,
             role,

@@ -14,6 +14,7 @@ use super::entry::AccountRecord;
 use super::identity::Subject;
 use super::password::Password;
 use super::principal::Principal;
+use super::quota::RequestKind::{Ending, Ordinary};
 use super::quota::{Meters, Refusal, admit, charge};
 use super::*;
 
@@ -309,12 +310,12 @@ fn meters_keep_their_rates() {
     let meter = |owner: &str, rate| all.of(owner.to_owned(), rate, Duration::ZERO);
     let requests = |max| Rate { requests_per_second: NonZeroU64::new(max), ..Rate::default() };
     let chain = quota::Chain::from([meter("user", requests(100)), meter("token", requests(10))]);
-    assert_eq!((0..=10_000).filter(|now| admit(&chain, ms(*now), false).is_ok()).count(), 110);
+    assert_eq!((0..=10_000).filter(|now| admit(&chain, ms(*now), Ordinary, false).is_ok()).count(), 110);
     assert_eq!(
-        admit(&chain, ms(10_000), false).unwrap_err(),
+        admit(&chain, ms(10_000), Ordinary, false).unwrap_err(),
         Refusal { retry_after: ms(100), quota: QuotaKind::Requests }
     );
-    assert_eq!((0..200).filter(|_| admit(&chain[..1].into(), ms(10_000), false).is_ok()).count(), 99);
+    assert_eq!((0..200).filter(|_| admit(&chain[..1].into(), ms(10_000), Ordinary, false).is_ok()).count(), 99);
 
     let bytes = quota::Chain::from([meter(
         "user",
@@ -325,13 +326,28 @@ fn meters_keep_their_rates() {
         [ms(0), ms(4_000)]
     );
     assert_eq!(
-        admit(&bytes, ms(1_000), true).unwrap_err(),
+        admit(&bytes, ms(1_000), Ordinary, true).unwrap_err(),
         Refusal { retry_after: ms(3_000), quota: QuotaKind::BytesIn }
     );
-    let held = admit(&bytes, ms(4_000), true).unwrap();
-    assert_eq!(admit(&bytes, ms(4_000), true).unwrap_err().quota, QuotaKind::InFlight);
+    let held = admit(&bytes, ms(4_000), Ordinary, true).unwrap();
+    assert_eq!(admit(&bytes, ms(4_000), Ordinary, true).unwrap_err().quota, QuotaKind::InFlight);
     drop(held);
-    assert!(admit(&bytes, ms(4_000), true).is_ok());
+    assert!(admit(&bytes, ms(4_000), Ordinary, true).is_ok());
+}
+
+/// Commits and aborts pass a quota that is used up. They delay the next request, and a flood of them is refused.
+#[test]
+fn endings_overdraw_a_quota() {
+    let one = NonZeroU64::new(1);
+    for rate in [Rate { requests_per_second: one, ..Rate::default() }, Rate { in_flight: one, ..Rate::default() }] {
+        let chain = quota::Chain::from([Meters::default().of("user".to_owned(), rate, Duration::ZERO)]);
+        let first = admit(&chain, Duration::ZERO, Ordinary, true).unwrap();
+        let endings = Vec::from_iter((0..200).filter_map(|_| admit(&chain, Duration::ZERO, Ending, true).ok()));
+        assert_eq!(endings.len(), 100);
+
+        drop(first);
+        assert!(admit(&chain, Duration::from_secs(100), Ordinary, true).is_err());
+    }
 }
 
 /// A flood of refusals is cut off, and neither delays nor pushes out a change.

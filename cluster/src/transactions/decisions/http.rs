@@ -34,17 +34,26 @@ fn refusal(ended: &Ended) -> Error {
     ended.reason.map_or(TransactionError::Committed, TransactionError::Aborted).into()
 }
 
+fn outcome(ended: Ended, waits_for: Option<TransactionalId>) -> Decision {
+    Decision { reply: Reply::Ended(ended), waits_for }
+}
+
 impl Transactions {
     pub(super) fn begin_transaction(&mut self, begin: Begin, step: &mut Step) -> Result<Decision, Error> {
-        let Begin { access: Access { caller: owner, scope, .. }, name, timeout, key, write } = begin;
+        let Begin { access: Access { caller: owner, scope, .. }, name, timeout, key, write, follows } = begin;
         let attempt = write.as_ref().map(|write| write.attempt);
         if let Some(earlier) = key.map(|key| self.find_key(key, attempt)).transpose()?.flatten() {
             return Ok(earlier);
         }
-        if let Some(earlier) = name.as_ref().map(|name| self.clear_name(name, attempt, step)).transpose()?.flatten() {
+        if let Some(name) = &name
+            && let Some(earlier) = self.clear_name(name, attempt, follows, step)?
+        {
             return Ok(earlier);
         }
 
+        if key.is_some() {
+            self.outcomes.keys.check_room(owner.as_ref())?;
+        }
         let partitions = write.iter().flat_map(Write::partitions).count();
         self.producers.check_room(owner.as_ref(), ENTRY_BYTES + partitions * PARTITION_BYTES, write.is_none())?;
         let name = name.map(|name| name.id).or_else(|| self.producers.free_slot(self.partition));
@@ -74,12 +83,12 @@ impl Transactions {
                 }
                 _ => return Ok(Some(Reply::Busy.after(name))),
             },
-            None => (self.outcomes.with_key(key.id).cloned(), None),
+            None => (self.outcomes.with_key(key.id), None),
         };
 
         match ended {
             Some(ended) if ended.key != Some(key) => Err(Error::IdempotencyKeyReused),
-            ended => Ok(ended.map(|ended| self.outcome(ended, waits_for))),
+            ended => Ok(ended.map(|ended| outcome(ended, waits_for))),
         }
     }
 
@@ -88,6 +97,7 @@ impl Transactions {
         &mut self,
         name: &NamedProducer,
         attempt: Option<u64>,
+        follows: Option<TransactionId>,
         step: &mut Step,
     ) -> Result<Option<Decision>, Error> {
         let producer = self.producers.get(&name.id);
@@ -95,6 +105,11 @@ impl Transactions {
             Some(Holder::Http { epoch }) if epoch == name.epoch => {}
             Some(Holder::Http { epoch }) => return Err(Error::ProducerFenced { current: epoch }),
             _ => return Err(Error::ProducerFenced { current: 0 }),
+        }
+
+        let last = producer.and_then(|producer| producer.transaction.as_ref()).map(|last| last.id);
+        if attempt.is_none() && follows != last {
+            return Ok(Some(Reply::LastTransaction { id: last }.now()));
         }
 
         let Some(earlier) = producer.and_then(Producer::unfinished) else { return Ok(None) };
@@ -200,7 +215,7 @@ impl Transactions {
                 self.commit(id, access, steps, step)
             }
             Found::Decided { ended, .. } if ended.reason.is_some() || ended.steps != steps => Err(refusal(&ended)),
-            Found::Decided { ended, waits_for } => Ok(self.outcome(ended, waits_for)),
+            Found::Decided { ended, waits_for } => Ok(outcome(ended, waits_for)),
         }
     }
 
@@ -216,7 +231,7 @@ impl Transactions {
                 self.abort(id, access, step)
             }
             Found::Decided { ended, .. } if ended.reason.is_none() => Err(refusal(&ended)),
-            Found::Decided { ended, waits_for } => Ok(self.outcome(ended, waits_for)),
+            Found::Decided { ended, waits_for } => Ok(outcome(ended, waits_for)),
         }
     }
 
@@ -224,8 +239,17 @@ impl Transactions {
         &mut self,
         name: &TransactionalId,
         owner: Option<Principal>,
+        follows: Option<i64>,
         step: &mut Step,
     ) -> Result<Decision, Error> {
+        let last = match self.producers.get(name).map(|producer| producer.holder) {
+            Some(Holder::Http { epoch }) => Some(epoch),
+            _ => None,
+        };
+        if follows != last {
+            return Ok(Reply::Holder { epoch: last }.now());
+        }
+
         self.check_room_for_name(name, owner.as_ref())?;
         if self.producers.get(name).and_then(Producer::open).is_some() {
             self.decide(name, Some(AbortReason::Fenced), step);
@@ -233,8 +257,7 @@ impl Transactions {
 
         // By the clock, an epoch is also above those from before the name has expired.
         let mut producer = self.take_or_new(name);
-        let last = if let Holder::Http { epoch } = producer.holder { epoch } else { 0 };
-        let epoch = step.wall.millis().max(last.saturating_add(1));
+        let epoch = step.wall.millis().max(last.unwrap_or(0).saturating_add(1));
         producer.holder = Holder::Http { epoch };
         producer.owner = owner;
         producer.updated_at = step.wall;
@@ -253,10 +276,6 @@ impl Transactions {
             Found::Decided { ended, .. } => Some(ended.describe(step.wall)),
         };
         Ok(Reply::Described(Vec::from_iter(description)).now())
-    }
-
-    fn outcome(&self, ended: Ended, waits_for: Option<TransactionalId>) -> Decision {
-        Decision { reply: Reply::Ended(self.outcomes.with_window(ended)), waits_for }
     }
 
     /// # Errors

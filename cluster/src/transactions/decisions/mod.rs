@@ -42,7 +42,7 @@ pub(super) struct Transactions {
     /// New producer ids are derived from it. It differs in each replay.
     seed: u64,
     producers: Producers,
-    outcomes: Outcomes,
+    pub(super) outcomes: Outcomes,
     /// Records that no answer waits for. If they are lost, the markers are sent again.
     completions: Vec<LogRecord>,
     completions_due: Option<Instant>,
@@ -123,14 +123,15 @@ impl Transactions {
         let before = self.producers.take(&name).filter(|before| before.unfinished().is_some());
         let Some(mut producer) = producer else { return Ok(()) };
 
+        self.outcomes.note_record(producer.updated_at);
+
         // Only the decision has the key and the results.
         if let Some(last) = producer.transaction.as_ref().filter(|last| last.phase == Phase::Ended)
             && let Some(mut ended) = before.and_then(|before| before.ended(&name)).filter(|ended| ended.id == last.id)
         {
             ended.is_visible = last.is_visible;
-            self.outcomes.add(ended, producer.updated_at, None);
+            self.outcomes.add(ended, None);
         }
-        self.outcomes.note_record(producer.updated_at);
 
         // An earlier coordinator may have begun a transaction without a record.
         producer.is_spent = producer.holder != Holder::Kafka;
@@ -177,7 +178,7 @@ impl Transactions {
             Call::FailStep { id, is_settled } => self.fail_step(id, is_settled, step),
             Call::Commit { id, access, steps } => self.commit(id, &access, steps, step),
             Call::Abort { id, access } => self.abort(id, &access, step),
-            Call::Claim { name, owner } => self.claim(&name, owner, step),
+            Call::Claim { name, owner, follows } => self.claim(&name, owner, follows, step),
             Call::Kafka { name, call } => self.answer_kafka(&name, call, step),
             Call::FindOrphans { open } => Ok(self.find_orphans(open, step).now()),
             Call::Describe { id, access } => self.describe(id, &access, step),
@@ -202,6 +203,7 @@ impl Transactions {
 
     /// Aborts the transactions whose deadline has passed, and removes old names and outcomes.
     pub(super) fn expire(&mut self, step: &mut Step) {
+        self.outcomes.keys.tick(step.now);
         while let Some((_, name)) = self.producers.next_deadline().filter(|(at, _)| *at <= step.now).cloned() {
             self.decide(&name, Some(AbortReason::Timeout), step);
         }
@@ -315,7 +317,7 @@ impl Transactions {
         let name = name.clone();
         if let Some(mut ended) = producer.ended(&name) {
             ended.is_visible = is_visible;
-            self.outcomes.add(ended, step.wall, Some(step.now));
+            self.outcomes.add(ended, Some(step.now));
         }
 
         self.producers.change(&name, |producer| {

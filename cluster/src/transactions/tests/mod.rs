@@ -83,7 +83,7 @@ fn written(results: &str) -> Written {
 }
 
 fn long() -> Begin {
-    Begin { access: CALLER, name: None, timeout: TIMEOUT, key: None, write: None }
+    Begin { access: CALLER, name: None, timeout: TIMEOUT, key: None, write: None, follows: None }
 }
 
 fn keyed(key: i64, attempt: u64) -> Begin {

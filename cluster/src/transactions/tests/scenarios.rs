@@ -6,13 +6,30 @@ use super::*;
 use crate::error::{AbortReason, TransactionError};
 use crate::security::principal::Principal;
 use crate::transactions::calls::{Ended, NamedProducer, Reply};
+use crate::transactions::keys::{KEY_LIFETIME, Keys, WINDOW};
 use crate::transactions::log_record::{decode, encode};
-use crate::transactions::outcomes::WINDOW;
 use crate::transactions::state::LAST_EPOCH;
 
 impl Coordinator {
-    /// Makes a call, and acknowledges all markers.
+    /// Makes a call as a gateway does.
     fn ask(&mut self, call: Call) -> Result<Reply, Error> {
+        self.ask_and_keep(call, &mut Vec::new())
+    }
+
+    /// Also adds each message to `sent`.
+    fn ask_and_keep(&mut self, mut call: Call, sent: &mut Vec<Call>) -> Result<Reply, Error> {
+        for _ in 0..5 {
+            sent.push(call.clone());
+            let reply = self.deliver(call.clone())?;
+            if !call.prepare_repeat(&reply) {
+                return Ok(reply);
+            }
+        }
+        panic!("{call:?} does not end");
+    }
+
+    /// Delivers one message, and acknowledges all markers.
+    fn deliver(&mut self, call: Call) -> Result<Reply, Error> {
         let result = self.call(call);
         for ending in std::mem::take(&mut self.machine.endings) {
             self.call(Call::Marked { id: ending.id, is_visible: true }).unwrap();
@@ -45,18 +62,18 @@ impl Coordinator {
 
     fn results_of(&mut self, key: i64) -> Option<String> {
         let reply = self.ask(Call::FindKey { key: RequestKey { id: key, content: 0 } }).unwrap();
-        if let Reply::Ended(ended) = reply { Some(ended.results) } else { None }
+        if let Reply::Ended(ended) = reply { Some(ended.results.unwrap_or_default()) } else { None }
     }
 
     fn claim(&mut self) -> Begin {
-        let Ok(Reply::Claimed { epoch }) = self.ask(Call::Claim { name: name(), owner: None }) else { panic!() };
+        let Ok(Reply::Claimed { epoch }) = self.ask(claim()) else { panic!() };
         Begin { name: Some(NamedProducer { id: name(), epoch }), ..long() }
     }
 
     fn kafka(&mut self, call: KafkaCall) -> Result<ProducerEpoch, ErrorCode> {
-        match self.ask(kafka(call.clone())).map_err(|error| error.code())? {
+        match self.ask(kafka(call)).map_err(|error| error.code())? {
             Reply::Producer(producer) => Ok(producer),
-            _ => self.kafka(call),
+            other => panic!("{other:?}"),
         }
     }
 
@@ -70,6 +87,10 @@ const INIT: KafkaCall = KafkaCall::Init { owner: None, timeout: TIMEOUT };
 
 fn of(user: &str, begin: Begin) -> Begin {
     Begin { access: Access { caller: Principal::user(user), ..CALLER }, ..begin }
+}
+
+fn claim() -> Call {
+    Call::Claim { name: name(), owner: None, follows: None }
 }
 
 fn add(producer: ProducerEpoch) -> KafkaCall {
@@ -124,6 +145,8 @@ fn keys_outlast_a_failover_and_end_with_their_window() {
     let other = Begin { key: Some(RequestKey { id: 1, content: 5 }), ..keyed(1, 0) };
     assert_eq!(coordinator.ask(Call::Begin(other)).unwrap_err().code(), ErrorCode::IdempotencyKeyReused);
     coordinator.wait(WINDOW);
+    assert!(coordinator.results_of(1).is_some());
+    coordinator.wait(KEY_LIFETIME - WINDOW);
     assert_eq!(coordinator.results_of(1), None);
 }
 
@@ -132,14 +155,16 @@ fn one_user_takes_neither_the_keys_nor_the_room_of_another() {
     let mut coordinator = Coordinator::new();
     coordinator.execute(of("quiet", keyed(0, 0)), "kept");
     let large = "x".repeat(1 << 20);
-    let windows = Vec::from_iter((1..=9).map(|key| coordinator.execute(of("loud", keyed(key, 0)), &large).window_ms));
-    assert_eq!((windows[0], windows[8]), (600_000, 0));
-    assert_eq!([0, 1, 9].map(|key| coordinator.results_of(key).is_some()), [true, false, true]);
+    for key in 1..=9 {
+        coordinator.execute(of("loud", keyed(key, 0)), &large);
+    }
+    assert_eq!([0, 1, 9].map(|key| coordinator.results_of(key).unwrap().len()), [4, 0, large.len()]);
 
     assert_eq!((0..200).filter(|_| coordinator.ask(Call::Begin(of("loud", long()))).is_ok()).count(), 100);
     let claim = |number: u32| Call::Claim {
         name: TransactionalId::new(&number.to_string()).unwrap(),
         owner: Principal::user("loud"),
+        follows: None,
     };
     assert!((0..10_000).any(|number| coordinator.ask(claim(number)).is_err()));
     coordinator.begin(of("quiet", long()));
@@ -239,4 +264,114 @@ fn steps_have_a_limit_on_their_results_and_on_their_time() {
     coordinator.wait(TIMEOUT);
     assert_eq!(coordinator.commit(ids[0]), Err(TransactionError::Aborted(AbortReason::Timeout)));
     assert_eq!(coordinator.commit(ids[49]), Ok(()));
+}
+
+/// Later results take the memory. The clock jumps ahead meanwhile.
+#[test]
+fn a_key_outlasts_its_results() {
+    let mut coordinator = Coordinator::new();
+    let first = coordinator.execute(keyed(0, 0), "first");
+    coordinator.wall = coordinator.wall.after(10 * WINDOW);
+    for key in 1..=9 {
+        coordinator.execute(keyed(key, 0), &"x".repeat(1 << 20));
+    }
+
+    for _ in 0..2 {
+        coordinator.wait(WINDOW - Duration::from_secs(1));
+        let reply = coordinator.ask(Call::Begin(keyed(0, 1))).unwrap();
+        let Reply::Ended(again) = reply else { panic!("{reply:?}") };
+        assert_eq!((again.id, again.reason, again.results), (first.id, None, None));
+
+        let other = Begin { key: Some(RequestKey { id: 0, content: 5 }), ..keyed(0, 2) };
+        assert_eq!(coordinator.ask(Call::Begin(other)).unwrap_err().code(), ErrorCode::IdempotencyKeyReused);
+        coordinator.fail_over();
+    }
+}
+
+#[test]
+fn a_user_without_room_for_keys_is_refused_only_new_ones() {
+    let mut coordinator = Coordinator::new();
+    let ended = coordinator.execute(of("loud", keyed(0, 0)), "kept");
+    for id in 1..100_000 {
+        coordinator.machine.outcomes.keys.add(RequestKey { id, content: 0 }, &ended);
+    }
+
+    let new = of("loud", keyed(-1, 0));
+    assert_eq!(coordinator.ask(Call::Begin(new.clone())).unwrap_err().code(), ErrorCode::Overloaded);
+    assert!(matches!(coordinator.ask(Call::Begin(of("loud", keyed(0, 1)))), Ok(Reply::Ended(_))));
+    coordinator.execute(Begin { key: None, ..new.clone() }, "");
+    coordinator.execute(of("quiet", keyed(-2, 0)), "");
+
+    coordinator.wait(KEY_LIFETIME);
+    coordinator.execute(new, "");
+}
+
+/// One of 50 coordinators replays 15 minutes with 6,250 keys a second in the cluster, and goes on at that rate.
+#[test]
+fn a_steady_rate_of_keys_has_room_also_after_a_replay() {
+    let mut clock = Coordinator::new();
+    let ended = clock.execute(of("u", keyed(0, 0)), "");
+    let mut keys = Keys::default();
+    let per_window = 75_000;
+
+    for id in 0..3 * per_window {
+        clock.wait(Duration::from_millis(8));
+        if id < per_window * 3 / 2 {
+            keys.note_record(clock.wall);
+        } else {
+            keys.tick(clock.now);
+            keys.check_room(ended.owner.as_ref()).unwrap();
+        }
+        keys.add(RequestKey { id, content: 0 }, &ended);
+        assert!(keys.get((id - per_window).max(0)).is_some(), "{id}");
+    }
+}
+
+/// The replay meets both uses of the key. The end of the first must not end the second.
+#[test]
+fn a_key_that_is_used_again_gets_a_whole_window() {
+    let mut coordinator = Coordinator::new();
+    for key in (0..30).chain([0, 30]) {
+        coordinator.wait(TIMEOUT);
+        coordinator.execute(keyed(key, 0), "");
+    }
+
+    coordinator.fail_over();
+    coordinator.wait(WINDOW);
+    assert_eq!([0, 1].map(|key| coordinator.results_of(key).is_some()), [true, false]);
+}
+
+/// The copies are of the holder's own claim and of earlier ones.
+#[test]
+fn a_late_copy_of_a_claim_fences_nobody() {
+    let mut coordinator = Coordinator::new();
+    let mut copies = Vec::new();
+    let replies = [(); 3].map(|()| coordinator.ask_and_keep(claim(), &mut copies));
+    let [.., Ok(Reply::Claimed { epoch })] = replies else { panic!("{replies:?}") };
+    coordinator.fail_over();
+
+    for copy in copies {
+        let open = coordinator.begin(Begin { name: Some(NamedProducer { id: name(), epoch }), ..long() });
+        coordinator.deliver(copy).unwrap();
+        assert_eq!(coordinator.commit(open), Ok(()));
+    }
+}
+
+/// A copy neither aborts the open transaction, nor opens one that is in the way of the next request.
+#[test]
+fn a_late_copy_of_a_begin_changes_nothing() {
+    let mut coordinator = Coordinator::new();
+    let named = coordinator.claim();
+    let mut copies = Vec::new();
+    let replies = [(); 2].map(|()| coordinator.ask_and_keep(Call::Begin(named.clone()), &mut copies));
+    let [Ok(Reply::Begun(replaced)), Ok(Reply::Begun(open))] = replies else { panic!("{replies:?}") };
+    assert_eq!(coordinator.commit(replaced), Err(TransactionError::Aborted(AbortReason::Fenced)));
+
+    for _ in 0..2 {
+        for copy in &copies {
+            coordinator.deliver(copy.clone()).unwrap();
+        }
+        assert_eq!(coordinator.commit(open), Ok(()));
+    }
+    coordinator.execute(Begin { name: named.name, ..keyed(1, 0) }, "");
 }

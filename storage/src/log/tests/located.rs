@@ -72,6 +72,7 @@ proptest! {
         let found = bytes_of(&ranges);
         prop_assert_eq!(&found[..], &expected(&log, start, upper, max_bytes)[..]);
         prop_assert_eq!(values(found).last().map(|(offset, _)| offset + 1), Some(next_offset.get()));
+        prop_assert_eq!(FileRange::read_all(&ranges).unwrap(), bytes_of(&ranges));
         let mut next = start;
         let mut all = Vec::new();
         while next < upper {

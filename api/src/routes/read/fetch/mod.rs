@@ -25,7 +25,7 @@ use utoipa_axum::routes;
 use self::cursor::CursorStart;
 use self::query::{FetchBatchesQuery, FetchQuery};
 use crate::error::ApiError;
-use crate::headers::BATCHES;
+use crate::headers::{BATCHES, number_value};
 use crate::records::schemas::{FetchResponse, RawBytes};
 use crate::records::write_value;
 use crate::request::{NoParameters, PartitionPath, Query, RecordPath, etag_matches, partition_of};
@@ -64,7 +64,7 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
         (status = 200, description = "The records, possibly none", body = FetchResponse, headers(
             ("Next-Offset" = u64, description = "The offset for the next request"),
             ("High-Watermark" = u64, description = "The high watermark: records below it are acknowledged"),
-            ("Last-Stable-Offset" = u64, description = "No transaction is open below this offset"),
+            ("Last-Stable-Offset" = u64, description = "No transaction is open below this offset. Absent while the leader does not know its end"),
             ("Log-Start-Offset" = u64, description = "The partition's earliest offset"),
             ("Caught-Up" = bool, description = "Whether all readable records are below `Next-Offset`"),
             ("Leader-Epoch" = i32, description = "The partition's leader epoch"),
@@ -86,7 +86,7 @@ async fn fetch_records(
     let gateway = state.gateway()?;
     let topic = partition_of(gateway, path.topic.as_str(), path.partition)?;
     let start = match cursor {
-        Some(text) => Some(CursorStart::find(gateway, &topic, path.partition, &text).await?),
+        Some(text) => Some(Box::pin(CursorStart::find(gateway, &topic, path.partition, &text)).await?),
         None => None,
     };
     if let Some(start) = &start {
@@ -194,7 +194,7 @@ async fn fetch_value(
         (status = 200, description = "The batches, possibly none", body = RawBytes, content_type = "application/vnd.tidegate.batches", headers(
             ("Next-Offset" = u64, description = "The offset for the next request"),
             ("High-Watermark" = u64, description = "The high watermark: records below it are acknowledged"),
-            ("Last-Stable-Offset" = u64, description = "No transaction is open below this offset"),
+            ("Last-Stable-Offset" = u64, description = "No transaction is open below this offset. Absent while the leader does not know its end"),
             ("Log-Start-Offset" = u64, description = "The partition's earliest offset"),
             ("Caught-Up" = bool, description = "Whether all readable records are below `Next-Offset`"),
             ("Leader-Epoch" = i32, description = "The partition's leader epoch"),
@@ -243,7 +243,7 @@ fn preferred_replica(
     let rack = rack?;
     let image = gateway.metadata().image;
     let node = image.replica_in(image.topic(topic.name.as_str())?.partition(partition)?, rack)?;
-    Some((PREFERRED_REPLICA, node.get().into()))
+    Some((PREFERRED_REPLICA, number_value(node.get())))
 }
 
 /// The response with stored batches of so many bytes, unless the client has them.
@@ -279,14 +279,17 @@ fn stored_bytes(fetched: &Fetched, next: Offset) -> u64 {
 /// The offsets around a page. A page before the last record gets a tag, because it stays the same, unless the topic
 /// is compacted.
 fn position_headers<T>(topic: &Topic, fetched: &Fetched<T>, next_offset: Offset) -> HeaderMap {
-    let mut headers = HeaderMap::with_capacity(12);
-    headers.insert(NEXT_OFFSET, next_offset.get().into());
-    headers.insert(HIGH_WATERMARK, fetched.high_watermark.get().into());
-    headers.insert(LAST_STABLE_OFFSET, fetched.last_stable.get().into());
-    headers.insert(LOG_START_OFFSET, fetched.log_start.get().into());
+    // The router and the middleware add their headers to this map.
+    let mut headers = HeaderMap::with_capacity(24);
+    headers.insert(NEXT_OFFSET, number_value(next_offset.get()));
+    headers.insert(HIGH_WATERMARK, number_value(fetched.high_watermark.get()));
+    if let Some(last_stable) = fetched.known_last_stable() {
+        headers.insert(LAST_STABLE_OFFSET, number_value(last_stable.get()));
+    }
+    headers.insert(LOG_START_OFFSET, number_value(fetched.log_start.get()));
     headers
         .insert(CAUGHT_UP, HeaderValue::from_static(if fetched.is_caught_up(next_offset) { "true" } else { "false" }));
-    headers.insert(LEADER_EPOCH, fetched.leader_epoch.get().into());
+    headers.insert(LEADER_EPOCH, number_value(fetched.leader_epoch.get()));
     if next_offset >= fetched.end() || topic.config.cleanup_policy.compact {
         headers.insert(CACHE_CONTROL, NO_STORE);
         return headers;

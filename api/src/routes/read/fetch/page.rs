@@ -33,13 +33,15 @@ pub(super) fn write(
     let mut writer = PageWriter::new(fetched.batches.len(), limits, admission)?;
     let (next_offset, _) = writer.write_partition(None, fetched, admission)?;
     let records = writer.records();
-    let (mut out, permit) = writer.finish(next_offset >= fetched.end());
+    let (mut out, permit) = writer.finish(fetched.is_caught_up(next_offset));
     out.extend_from_slice(b",\"next_offset\":");
     put_integer(&mut out, next_offset.get());
     out.extend_from_slice(b",\"high_watermark\":");
     put_integer(&mut out, fetched.high_watermark.get());
-    out.extend_from_slice(b",\"last_stable_offset\":");
-    put_integer(&mut out, fetched.last_stable.get());
+    if let Some(last_stable) = fetched.known_last_stable() {
+        out.extend_from_slice(b",\"last_stable_offset\":");
+        put_integer(&mut out, last_stable.get());
+    }
     out.extend_from_slice(b",\"log_start_offset\":");
     put_integer(&mut out, fetched.log_start.get());
     let caught_up: &[u8] = if fetched.is_caught_up(next_offset) { b"true" } else { b"false" };
@@ -86,7 +88,7 @@ mod tests {
             next_offset: offset(next),
             high_watermark: offset(100),
             last_stable: offset(100),
-            records_end: offset(100),
+            batches_end: offset(100),
             bound: tidegate_cluster::ReadBound::LastStable,
             is_end_known: true,
             log_start: offset(0),

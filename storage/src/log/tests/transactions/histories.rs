@@ -177,7 +177,12 @@ impl World {
             let records_end = at(last_record.map_or(0, |last| last as u64 + 1));
 
             let found = replica.log.reader().stable_ends(*end);
-            assert!(place(found.last_stable) >= last_stable && found.records_end >= records_end, "{found:?} at {end}");
+            assert!(place(found.last_stable) >= last_stable, "{found:?} at {end}");
+            if found.records_end < records_end {
+                // Compaction has removed the records between them.
+                let last_kept = replica.committed(records_end, 10_000).pop().map(at);
+                assert!(records_end <= self.intact_from && last_kept < Some(found.records_end), "{found:?} at {end}");
+            }
             if last_stable >= place(self.intact_from) {
                 assert_eq!(place(found.last_stable), last_stable, "at {end}");
                 assert!(found.records_end <= records_end.max(self.intact_from), "{found:?} at {end}");

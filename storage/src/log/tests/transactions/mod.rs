@@ -195,6 +195,24 @@ fn compaction_survives_a_cut_at_each_step() {
     }
 }
 
+/// A copy of a compacted log has empty batches in the place of markers and aborted records.
+#[test]
+fn removed_markers_are_no_records() {
+    let mut leader = Replica::with("p p p 1 1+ 2 2-  3");
+    leader.compact(at(7), 9, 4_000).unwrap();
+
+    for end in [7, 8].map(at) {
+        let mut copy = Replica::with("");
+        copy.fetch(&leader, end, 10_000).unwrap();
+        assert_eq!((copy.log.log_end(), copy.log.reader().has_transactions()), (end, end == at(8)));
+
+        let crashed = Replica::open(copy.disk.after_crash(Crash::KeepAll), &config()).unwrap();
+        let ends = |replica: &Replica| replica.log.reader().stable_ends(end);
+        let found = [ends(&leader), ends(&copy), ends(&crashed), ends(&Replica::open(copy.stop(), &config()).unwrap())];
+        assert_eq!(found, [StableEnds { last_stable: at(7), records_end: at(4) }; 4], "up to {end}");
+    }
+}
+
 /// A start with an old state file does not keep a transaction open whose marker compaction has removed since.
 #[test]
 fn an_outdated_state_is_not_used() {

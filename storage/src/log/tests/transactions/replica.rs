@@ -166,7 +166,7 @@ impl Replica {
 }
 
 fn bytes_of(ranges: &[FileRange]) -> Bytes {
-    ranges.iter().map(|range| range.read().unwrap()).collect::<Vec<_>>().concat().into()
+    FileRange::read_all(ranges).unwrap().into()
 }
 
 /// How many findings `log verify` has about `.txnindex` files.

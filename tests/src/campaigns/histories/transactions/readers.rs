@@ -63,7 +63,10 @@ fn note_page(client: &Client, question: Question, log: Log, from: u64, page: &Va
     let offsets = from..number(&page["next_offset"]);
     let claim = if page["caught_up"] == true { Claim::ToEnd(offsets) } else { Claim::Range(offsets) };
     client.shared.saw(question, log, claim, Record::all_in(page, log));
-    if log != Log::BRIEF {
+
+    // A leader that does not know its end names none. Each end that a page names is checked.
+    let names_end = page.get("last_stable_offset").is_some() || page["caught_up"] != false;
+    if log != Log::BRIEF && names_end {
         client.shared.saw(question, log, Claim::Stable(number(&page["last_stable_offset"])), Vec::new());
     }
 }
