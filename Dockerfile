@@ -9,6 +9,7 @@ COPY types/Cargo.toml types/
 COPY storage/Cargo.toml storage/
 COPY cluster/Cargo.toml cluster/
 COPY api/Cargo.toml api/
+COPY api/kafka/Cargo.toml api/kafka/
 COPY api/listener/Cargo.toml api/listener/
 COPY client/Cargo.toml client/
 COPY client/cli/Cargo.toml client/cli/
@@ -16,7 +17,7 @@ COPY server/Cargo.toml server/
 COPY tests/Cargo.toml tests/
 COPY tests/benches/Cargo.toml tests/benches/
 # Cargo reads no manifest without a source beside it.
-RUN for crate in types storage cluster api api/listener client client/cli server tests tests/benches; do mkdir -p $crate/src && touch $crate/src/lib.rs; done \
+RUN for crate in types storage cluster api api/kafka api/listener client client/cli server tests tests/benches; do mkdir -p $crate/src && touch $crate/src/lib.rs; done \
     && .ci/setup
 
 COPY . .
@@ -35,9 +36,10 @@ RUN useradd --system --uid 10001 --no-create-home tidegate && install -d -o tide
 USER tidegate
 VOLUME /var/lib/tidegate
 EXPOSE 8080
+EXPOSE 9092
 # Also for commands that are run in the container: `docker exec NAME tidegate topic list`.
 ENV TIDEGATE_SERVER=http://127.0.0.1:8080
 HEALTHCHECK --interval=10s --timeout=5s --start-period=10m CMD ["tidegate", "ready", "--quiet", "--timeout", "4s"]
 ENTRYPOINT ["tidegate"]
 # Clients need credentials. The first start writes a key to /var/lib/tidegate/admin.token, unless TIDEGATE_AUTH_ADMIN_TOKEN_FILE names one.
-CMD ["serve", "--data-dir", "/var/lib/tidegate", "--listen", "0.0.0.0:8080"]
+CMD ["serve", "--data-dir", "/var/lib/tidegate", "--listen", "0.0.0.0:8080", "--kafka-listen", "0.0.0.0:9092"]

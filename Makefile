@@ -68,7 +68,7 @@ test-suite: setup-test ## Run tests of the whole system on a node without optimi
 	@tests/cargo build --workspace --bin tidegate
 	@RUST_MIN_STACK=33554432 TIDEGATE=$(TEST_BIN)/tidegate tests/run --suite $(ARGS)
 
-test-outside: setup-test node ## Run what needs large downloads (ARGS="kafka previous-build generated-clients stream-clients identity-providers autobahn")
+test-outside: setup-test node ## Run what needs large downloads (ARGS="kafka previous-build generated-clients kafka-suites kafka-clients kafka-engines stream-clients identity-providers autobahn")
 	@tests/outside/run $(ARGS)
 
 verify: setup-test ## Everything a reviewer checks, read-only: format, lints, tests, documentation, licences
@@ -120,7 +120,8 @@ test/console: node ## Run the console's browser tests (FLIGHTS=path/to/flights.c
 faults/cluster: harness ## Kill, pause and cut off the controller and other nodes, and check each failover and each record (ROUNDS=100; ARGS="kill pause partition scale leaders records"; for records MINUTES=60 SEED=n EVENTS=kill,power-cut NODES=5 ACCOUNTS=1 KEEP=1)
 	@exec $(BIN)/harness faults $(ARGS)
 
-faults/transactions: harness ## Run transactions and every kind of reader under all faults, and look for anomalies (MINUTES=60 SEED=n EVENTS=kill,clock-jump HOLD=15 ACCOUNTS=1 KEEP=1)
+faults/transactions: harness ## Run transactions and every kind of reader under all faults, and look for anomalies (MINUTES=60 SEED=n EVENTS=kill,clock-jump HOLD=15 ACCOUNTS=1 KEEP=1; KAFKA=1 adds Java and librdkafka clients)
+	@$(if $(filter 1,$(KAFKA)),.ci/setup kafka && tests/clients/kafka/clients/install.sh python)
 	@exec $(BIN)/harness faults transactions
 
 faults/bank: setup-python harness ## Let workers book transfers while they and the nodes are killed, and check the books (DATA=path/to/flights.csv.zip WORKER_KILLS=100 NODE_KILLS=20 SEED=n)
@@ -143,6 +144,10 @@ bench/node: benches ## Measure a node beside its limits, and write docs/BENCHMAR
 bench/kafka: benches ## Measure beside Kafka, which it fetches (ARGS="one-node many-partitions three-nodes groups" ROUNDS=3)
 	@.ci/setup kafka
 	@exec tests/benches/scripts/kafka.py $(BIN) $(ARGS)
+
+bench/kafka-protocol: node ## Measure beside Kafka with Kafka's own tools on both sides (ARGS="--nodes 1 --partitions 1000 --bytes 100", or --help)
+	@.ci/setup kafka
+	@exec tests/benches/scripts/kafka_protocol.py $(BIN)/tidegate $(ARGS)
 
 bench/commits: node ## Measure transactions beside Kafka and a plain produce (ROUNDS=3; ARGS=--alone leaves Kafka out)
 	@.ci/setup kafka
@@ -186,6 +191,20 @@ bench/console: node ## Measure the console: first paint, searches, 10,000 topics
 	@BENCH=1 $(CONSOLE_TEST) $(ARGS)
 
 # The parts of `make test-outside` that tests/outside/run leaves to make.
+outside/kafka-suites: node ## Run the tests of franz-go and librdkafka, the Java client and Kafka's tools (OPTIONS=--help)
+	@.ci/setup kafka librdkafka
+	TIDEGATE=$(BIN)/tidegate tests/clients/kafka/suites/run.py $(OPTIONS)
+
+outside/kafka-clients: node ## Exchange records between HTTP and ten of Kafka's clients at their default settings (OPTIONS=--help)
+	@.ci/setup kafka python
+	tests/clients/kafka/clients/install.sh
+	TIDEGATE=$(BIN)/tidegate tests/clients/kafka/clients/run.py $(OPTIONS)
+
+outside/kafka-engines: node ## Run Streams and Connect with exactly-once while nodes are killed (OPTIONS=--help)
+	@.ci/setup java
+	tests/clients/kafka/engines/install.sh
+	TIDEGATE=$(BIN)/tidegate tests/clients/kafka/engines/run.py $(OPTIONS)
+
 outside/stream-clients: node ## Follow a topic over restarts with six WebSocket and SSE libraries at their default settings
 	@.ci/setup java
 	$(WITH_NODEJS) tests/clients/streams/run.sh $(BIN)/tidegate
@@ -198,7 +217,8 @@ outside/autobahn: setup ## Run the Autobahn suite against an echo endpoint on th
 	@tests/cargo build --workspace --features tidegate-api/echo --bin tidegate
 	tests/clients/streams/autobahn.sh $(TEST_BIN)/tidegate
 
-fuzz: ## Fuzz the batch decoder and the JSON scanner (SECONDS_EACH=60)
+fuzz: ## Fuzz the batch decoder, the JSON scanner and the decoder of Kafka's requests (SECONDS_EACH=60)
 	@.ci/setup fuzz
 	cd types/fuzz && cargo +nightly fuzz run decode_batches -- -max_total_time=$(or $(SECONDS_EACH),60) -max_len=65536 -rss_limit_mb=1024
 	cd api/fuzz && cargo +nightly fuzz run scan_json -- -max_total_time=$(or $(SECONDS_EACH),60) -max_len=65536 -rss_limit_mb=1024
+	cd api/kafka/fuzz && cargo +nightly fuzz run decode_requests -- -max_total_time=$(or $(SECONDS_EACH),60) -max_len=4096 -malloc_limit_mb=32

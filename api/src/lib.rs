@@ -132,7 +132,7 @@ pub fn serve(listener: TcpListener, state: ApiState, shutdown: BoxFuture<'static
 async fn serve_until(listener: TcpListener, state: ApiState, shutdown: BoxFuture<'static, ()>) {
     let server = Arc::new(http_server(&state));
     let config = ListenerConfig {
-        connections_max: state.limits().connections,
+        connections: state.connection_limit(),
         // A handshake would cost what the limit is meant to save.
         refusal: if state.config().tls.is_some() { None } else { Some(connection::refusal) },
         open: metrics::gauge!("tidegate_connections"),

@@ -11,6 +11,7 @@ use axum::http::request::Parts;
 use parking_lot::Mutex;
 use tidegate_cluster::security::CredentialFault;
 use tidegate_cluster::{Gateway, GroupStats};
+use tidegate_listener::accept::ConnectionLimit;
 use tidegate_listener::jwt::Issuers;
 use tidegate_listener::tls::Tls;
 use tidegate_types::time::SystemClock;
@@ -125,6 +126,7 @@ impl FromRequestParts<Self> for ApiState {
 #[derive(Debug)]
 struct Inner {
     config: ApiConfig,
+    connections: ConnectionLimit,
     gateway: OnceLock<Gateway>,
     /// What the start waits for, if that is something outside the node.
     waits_for: Mutex<Option<String>>,
@@ -136,6 +138,7 @@ impl ApiState {
     pub fn new(config: ApiConfig) -> Self {
         Self {
             inner: Arc::new(Inner {
+                connections: ConnectionLimit::new(config.limits.connections),
                 config,
                 gateway: OnceLock::new(),
                 waits_for: Mutex::default(),
@@ -143,6 +146,11 @@ impl ApiState {
             }),
             caller: None,
         }
+    }
+
+    /// The limit on connections. The node's listeners for other protocols share it.
+    pub fn connection_limit(&self) -> ConnectionLimit {
+        self.inner.connections.clone()
     }
 
     /// The state with the caller of a request, if that has one. Extractors get the state without a caller.

@@ -1,7 +1,9 @@
 //! How many bytes may be under way: counted before anything is queued, given back when the answer is out.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+
+use tokio::sync::Notify;
 
 use crate::error::Error;
 use crate::share::share;
@@ -19,22 +21,32 @@ struct Inner {
     used: AtomicUsize,
     /// The pool, if this is one owner's share of it.
     whole: Option<Admission>,
+    /// Whether somebody has begun to wait since `freed` was last notified.
+    is_awaited: AtomicBool,
+    freed: Notify,
 }
 
 impl Inner {
+    fn new(what: &'static str, limit: usize, whole: Option<Admission>) -> Arc<Self> {
+        Arc::new(Self { what, limit, used: AtomicUsize::new(0), whole, is_awaited: false.into(), freed: Notify::new() })
+    }
+
     fn take(&self, more: usize, limit: usize) -> Result<(), Error> {
         let fits = |used: usize| used.checked_add(more).filter(|sum| *sum <= limit);
-        let taken = self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits);
+        let taken = self.used.fetch_update(Ordering::SeqCst, Ordering::SeqCst, fits);
         taken.map(drop).map_err(|_| Error::Overloaded { what: self.what })
     }
 
     fn give_back(&self, amount: usize) {
-        self.used.fetch_sub(amount, Ordering::Relaxed);
+        self.used.fetch_sub(amount, Ordering::SeqCst);
+        if amount > 0 && self.is_awaited.load(Ordering::SeqCst) && self.is_awaited.swap(false, Ordering::SeqCst) {
+            self.freed.notify_waiters();
+        }
     }
 
     fn current_limit(&self) -> usize {
         let of_pool =
-            |whole: &Admission| share(self.used.load(Ordering::Relaxed), self.limit.saturating_sub(whole.used()));
+            |whole: &Admission| share(self.used.load(Ordering::SeqCst), self.limit.saturating_sub(whole.used()));
         self.whole.as_ref().map_or(self.limit, of_pool)
     }
 }
@@ -42,19 +54,12 @@ impl Inner {
 impl Admission {
     /// A bound of `limit`; `what` names it in errors.
     pub fn new(what: &'static str, limit: usize) -> Self {
-        Self { inner: Arc::new(Inner { what, limit, used: AtomicUsize::new(0), whole: None }) }
+        Self { inner: Inner::new(what, limit, None) }
     }
 
     /// A new share of this pool, for one owner. What it admits counts in both. `what` names it in errors.
     pub(crate) fn share(&self, what: &'static str) -> Self {
-        Self {
-            inner: Arc::new(Inner {
-                what,
-                limit: self.inner.limit,
-                used: AtomicUsize::new(0),
-                whole: Some(self.clone()),
-            }),
-        }
+        Self { inner: Inner::new(what, self.inner.limit, Some(self.clone())) }
     }
 
     /// The pool of a share; otherwise this bound itself.
@@ -74,7 +79,7 @@ impl Admission {
 
     /// What is under way.
     pub fn used(&self) -> usize {
-        self.inner.used.load(Ordering::Relaxed)
+        self.inner.used.load(Ordering::SeqCst)
     }
 
     /// Takes `amount` at once, or refuses at once.
@@ -85,6 +90,23 @@ impl Admission {
         let mut permit = Permit { inner: Arc::clone(&self.inner), amount: 0 };
         permit.grow(amount)?;
         Ok(permit)
+    }
+
+    /// Takes `amount` as soon as there is room. The caller limits the time.
+    pub async fn wait_for(&self, amount: usize) -> Permit {
+        if let Ok(permit) = self.admit(amount) {
+            return permit;
+        }
+
+        let pool = &self.whole().inner;
+        loop {
+            let freed = pool.freed.notified();
+            pool.is_awaited.store(true, Ordering::SeqCst);
+            match self.admit(amount) {
+                Ok(permit) => return permit,
+                Err(_) => freed.await,
+            }
+        }
     }
 }
 
@@ -131,6 +153,21 @@ impl Drop for Permit {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// A share also grows when another owner gives back.
+    #[test]
+    fn a_wait_ends_when_there_is_room() {
+        use futures_util::FutureExt as _;
+
+        let pool = Admission::new("test", 100);
+        let share = pool.share("test");
+        let held = pool.admit(95).unwrap();
+        let mut waiting = std::pin::pin!(share.wait_for(10));
+        assert!(waiting.as_mut().now_or_never().is_none());
+
+        drop(held);
+        assert_eq!(waiting.now_or_never().unwrap().amount(), 10);
+    }
 
     /// A promise: the bound is never passed, and what is given back can be taken again.
     #[test]

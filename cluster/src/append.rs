@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 
 use crate::admission::Permit;
 use crate::error::Error;
+use crate::passes::TransactionPass;
 
 /// When a produce is answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -214,10 +215,14 @@ pub(crate) struct Append {
     pub(crate) bytes: usize,
     /// Whether the append has waited long enough for earlier records of its producer.
     pub(crate) was_held: bool,
+    /// Whether its producer sends all batches for the partition on one connection.
+    pub(crate) is_in_order: bool,
     /// The number of the topic's partitions that the gateway has known, if the way of a retry depends on it.
     pub(crate) known_partitions: Option<u32>,
     /// The condition: the log has reached this offset, and has no record from there on.
     pub(crate) expected_offset: Option<Offset>,
+    /// Comes with a transactional batch of one of Kafka's clients.
+    pub(crate) pass: Option<TransactionPass>,
     pub(crate) reply: AppendReply,
     pub(crate) redirect: Option<Box<dyn Redirect>>,
 }
@@ -234,8 +239,10 @@ impl Append {
             payload: Some(payload),
             bytes,
             was_held: false,
+            is_in_order: false,
             known_partitions: None,
             expected_offset: None,
+            pass: None,
             reply,
             redirect: None,
         }
@@ -261,8 +268,10 @@ impl Append {
             payload: None,
             bytes: 0,
             was_held: false,
+            is_in_order: false,
             known_partitions: None,
             expected_offset: None,
+            pass: None,
             reply,
             redirect: None,
         }

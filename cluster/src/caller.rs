@@ -36,6 +36,8 @@ pub(crate) struct Caller {
     /// Whether it needs no credential, and may do everything.
     pub(crate) is_trusted: bool,
     pub(crate) shares: Arc<Shares>,
+    /// The last right that it has lacked.
+    pub(crate) refusal: Mutex<Option<AccessError>>,
     state: Mutex<State>,
 }
 
@@ -80,7 +82,14 @@ impl Caller {
         let is_trusted = identity.method == Method::None;
         let state =
             Mutex::new(State { identity: Arc::new(identity), metadata, revision: Revision::default(), rights: None });
-        Self { principal, host: host.map(|host| host.to_canonical()), is_trusted, shares, state }
+        Self {
+            principal,
+            host: host.map(|host| host.to_canonical()),
+            is_trusted,
+            shares,
+            refusal: Mutex::default(),
+            state,
+        }
     }
 
     pub(crate) fn identity(&self) -> Arc<Identity> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tidegate_types::{Limits, NodeId};
 
-use crate::metadata::node::Roles;
+use crate::metadata::node::{KafkaAddress, Roles};
 use crate::security::principal::Principal;
 
 /// What the broker needs to know of its node.
@@ -21,6 +21,8 @@ pub struct BrokerConfig {
     pub client_address: String,
     /// Where other nodes reach it, `host:port`; `None` if it accepts no peers.
     pub peer_address: Option<String>,
+    /// Where Kafka's clients reach it; `None` without that listener.
+    pub kafka_address: Option<KafkaAddress>,
     /// What it is configured to do.
     pub roles: Roles,
     /// Its rack, if it has one.

@@ -22,6 +22,7 @@ pub mod groups;
 pub mod idempotence;
 pub mod metadata;
 pub mod partition;
+mod passes;
 pub mod peer;
 pub mod pools;
 pub mod rates;
@@ -57,12 +58,17 @@ pub use gateway::{
     TopicDescription, TopicOverview, TopicStats, TransactionOptions, TransactionStep, Usage, Work,
 };
 pub use groups::{
-    CommittedOffset, GroupCursor, GroupDescription, GroupState, GroupSubscription, GroupSummary, MemberDescription,
-    OffsetCommit,
+    AssignedTopic, ClassicJoin, ClassicJoined, ClassicMember, ClassicProtocol, ClassicSync, ClassicSynced,
+    CommittedOffset, ConsumerDescription, ConsumerHeartbeat, ConsumerState, FetchedOffset, GenerationMember,
+    GroupCursor, GroupDescription, GroupState, GroupSubscription, GroupSummary, JoinOutcome, KafkaGroup,
+    KafkaGroupDescription, KafkaMember, KafkaOffset, MemberDescription, MemberProtocol, OffsetCommit,
 };
 pub use idempotence::ProducerIdentity;
-pub use metadata::image::{Growth, MetadataImage, Node, NodeState, PartitionState, Roles, Topic, VersionedImage};
+pub use metadata::image::{
+    Growth, KafkaAddress, MetadataImage, Node, NodeState, PartitionState, Roles, Topic, VersionedImage,
+};
 pub use partition::RoleChange;
+pub use passes::{KafkaProducer, TransactionPass};
 pub use pools::Pool;
 pub use rates::{GroupPace, Rates, SAMPLE_INTERVAL, TopicReaders};
 pub use replica_manager::RoleChanges;
@@ -73,5 +79,8 @@ pub use subscription::{
     OffsetReset, ReadBound, StartPosition, Subscription,
 };
 pub use tidegate_storage::FileRange;
+pub use tidegate_storage::ProducerDescription;
 pub use tidegate_types::Assignor;
-pub use transactions::{NamedProducer, TransactionDescription, TransactionPartition, TransactionState};
+pub use transactions::{
+    ClientConnection, NameDescription, NamedProducer, TransactionDescription, TransactionPartition, TransactionState,
+};

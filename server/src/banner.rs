@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use tidegate_cluster::KafkaAddress;
+
 const CURL: &str = "curl -H \"Authorization: Bearer $TIDEGATE_TOKEN\"";
 
 /// Returns three commands for a shell: create a topic, write a record, read it. They can be repeated.
@@ -29,7 +31,13 @@ pub enum Credentials<'k> {
 }
 
 /// Returns the whole text.
-pub fn text(version: &str, data_dir: &Path, base_url: &str, credentials: Credentials<'_>) -> String {
+pub fn text(
+    version: &str,
+    data_dir: &Path,
+    base_url: &str,
+    kafka: Option<&KafkaAddress>,
+    credentials: Credentials<'_>,
+) -> String {
     let (note, curl) = match credentials {
         Credentials::None => (String::new(), "curl"),
         Credentials::Existing => (
@@ -53,8 +61,9 @@ pub fn text(version: &str, data_dir: &Path, base_url: &str, credentials: Credent
     };
     let [create, produce, fetch] = curl_lines(base_url).map(|line| line.replacen("curl", curl, 1));
     let data_dir = data_dir.display();
+    let kafka = kafka.map(|address| format!("  kafka    {address}\n")).unwrap_or_default();
     format!(
-        "tidegate {version} is ready\n  address  {base_url}\n  data     {data_dir}\n  console  {base_url}/console/\n  docs     {base_url}/docs\n\n\
+        "tidegate {version} is ready\n  address  {base_url}\n{kafka}  data     {data_dir}\n  console  {base_url}/console/\n  docs     {base_url}/docs\n\n\
          {note}Make a topic, write a record, read it back:\n  {create}\n  {produce}\n  {fetch}\n\nCtrl-C stops it; what was acknowledged stays.\n"
     )
 }

@@ -12,6 +12,7 @@
 //! | [`config`] | a node's configuration: file, environment, flags |
 //! | [`node`], `start` | starting and stopping a node |
 //! | `membership` | starting and stopping a node's metadata quorum and its peer listener |
+//! | `kafka` | the port for Kafka's clients |
 //! | `certificates` | loading the TLS files, and again when they change |
 //! | [`first_key`] | the first API key of a cluster |
 //! | `open_files` | the limit of open files, shared between partitions and connections |
@@ -25,6 +26,7 @@ mod certificates;
 pub mod commands;
 pub mod config;
 pub mod first_key;
+mod kafka;
 mod membership;
 pub mod node;
 pub mod notify;

@@ -77,8 +77,8 @@ impl Membership {
     ) -> Result<Self, StartError> {
         let refuse = |source| StartError::Listen { address: peers.listener.clone(), source };
         let listener = listen(&peers.listener.host, peers.listener.port).await.map_err(refuse)?;
-        let address =
-            advertised_address(peers.advertised.as_ref(), &peers.listener, listener.local_addr().map_err(refuse)?);
+        let bound = listener.local_addr().map_err(refuse)?;
+        let address = advertised_address(peers.advertised.as_ref(), &peers.listener, bound).to_string();
         let secret = PeerSecret::new(peers.secret.as_ref().map_or("", |secret| &secret.0));
         let tls = certificates::watch(config.tls.peer.as_ref()).await?;
         let transport = WatchedTransport::new(Arc::new(

@@ -7,7 +7,8 @@
 //!           ─> broker ─> metadata ─> directory
 //! ```
 //!
-//! The node answers every request while it starts and while it stops.
+//! The node answers every HTTP request while it starts and while it stops. It closes the connections of Kafka's
+//! clients then.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use std::sync::Arc;
 use tidegate_api::{ApiConfig, ApiState, Issuers, listen};
 use tidegate_cluster::broker::BrokerParts;
 use tidegate_cluster::security::TokenSecret;
-use tidegate_cluster::{Broker, BrokerConfig, CHECKPOINT_INTERVAL, Gateway, MENDING_BACKOFF, Principal};
+use tidegate_cluster::{Broker, BrokerConfig, CHECKPOINT_INTERVAL, Gateway, KafkaAddress, MENDING_BACKOFF, Principal};
 use tidegate_storage::Store;
 use tidegate_storage::files::directory_check::{check_place, is_open_to_others, make_metadata_directory};
 use tidegate_storage::io::{RealIo, read_small, write_atomically};
@@ -25,6 +26,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use crate::config::{Address, ClusterSetting, Config};
+use crate::kafka::KafkaPort;
 use crate::membership::Membership;
 pub use crate::start::StartError;
 use crate::start::{advertised_address, off_runtime, random_uuid};
@@ -48,6 +50,7 @@ struct Parts {
     config: Config,
     clock: Arc<dyn Clock>,
     address: SocketAddr,
+    kafka: Option<KafkaPort>,
 }
 
 /// The tasks besides the broker.
@@ -77,6 +80,8 @@ pub struct Node {
     broker: Broker,
     membership: Membership,
     serving: Serving,
+    /// The task that serves Kafka's clients.
+    kafka: Option<JoinHandle<()>>,
     sampling: JoinHandle<()>,
     /// The task that writes the audit topic.
     auditing: JoinHandle<()>,
@@ -107,6 +112,7 @@ impl Node {
         let refuse = |source| StartError::Listen { address: config.listener.clone(), source };
         let listener = listen(&config.listener.host, config.listener.port).await.map_err(refuse)?;
         let address = listener.local_addr().map_err(refuse)?;
+        let kafka = KafkaPort::bind(config.kafka.as_ref()).await?;
         if let Some(path) = config.pid_file.clone() {
             let write = move || {
                 write_atomically(&RealIo, &std::path::absolute(path)?, format!("{}\n", std::process::id()).as_bytes())
@@ -142,7 +148,7 @@ impl Node {
             partitions = config.limits.partitions,
             "at most this number, because of the limit of open files (ulimit -Hn)"
         );
-        let parts = Parts { config: config.clone(), clock, address };
+        let parts = Parts { config: config.clone(), clock, address, kafka };
         Ok(Listening { parts, store, state, serving: Serving { stop, connections, upkeep } })
     }
 
@@ -154,6 +160,11 @@ impl Node {
     /// The URL for clients on this machine.
     pub fn base_url(&self) -> String {
         base_url(self.scheme, self.address)
+    }
+
+    /// The address that Kafka's clients are told to use, if the node has a listener for them.
+    pub fn kafka_address(&self) -> Option<&KafkaAddress> {
+        self.broker.config().kafka_address.as_ref()
     }
 
     /// The administrator's API key, if this start has made it.
@@ -178,6 +189,9 @@ impl Node {
         // The task ends with the drain.
         let _ = self.sampling.await;
         self.serving.finish().await;
+        if let Some(kafka) = self.kafka {
+            let _ = kafka.await;
+        }
         self.broker.stop().await;
         self.membership.stop().await;
         tracing::info!("stopped");
@@ -196,9 +210,16 @@ impl Listening {
     /// [`StartError`]. No part of the node is left running then.
     pub async fn recover(self) -> Result<Node, StartError> {
         let Self { parts, store, state, serving } = self;
-        match Box::pin(parts.open(store, &state)).await {
+        let opened = tokio::select! {
+            opened = Box::pin(parts.open(store, &state)) => opened,
+            never = KafkaPort::refuse_clients(parts.kafka.as_ref()) => match never {},
+        };
+        match opened {
             Ok((broker, membership, first_key)) => {
-                state.set_gateway(Gateway::new(&broker, Principal::ANONYMOUS));
+                let gateway = Gateway::new(&broker, Principal::ANONYMOUS);
+                state.set_gateway(gateway.clone());
+                let kafka = parts.kafka.map(|port| port.serve(gateway, &state, broker.config().client_address.clone()));
+
                 let sampling = tokio::spawn(Gateway::new(&broker, Principal::NODE).sample_rates());
                 let (stop, stopped) = oneshot::channel();
                 let writing = Gateway::new(&broker, Principal::NODE).write_audit(Box::pin(async { _ = stopped.await }));
@@ -208,6 +229,7 @@ impl Listening {
                     broker,
                     membership,
                     serving,
+                    kafka,
                     sampling,
                     auditing: tokio::spawn(writing),
                     stop_auditing: stop,
@@ -261,7 +283,8 @@ impl Parts {
         if access.auth.is_none() {
             return Ok((broker, None));
         }
-        if self.config.tls.client.is_none() && !self.address.ip().is_loopback() {
+        let is_kafka_local = self.config.kafka.as_ref().is_none_or(|kafka| kafka.address.is_loopback());
+        if self.config.tls.client.is_none() && !(self.address.ip().is_loopback() && is_kafka_local) {
             tracing::warn!(
                 "credentials cross the network unencrypted; set tls.certificate.file, or use a proxy with TLS"
             );
@@ -303,6 +326,7 @@ impl Parts {
             peer_address,
             roles: self.config.roles,
             client_address: registered_address(&self.config, self.address),
+            kafka_address: self.kafka.as_ref().map(|port| port.advertised.clone()),
             rack: self.config.rack.clone(),
             super_users: self.config.access.super_users.clone(),
             journal_bytes: self.config.journal_bytes,
@@ -362,7 +386,7 @@ fn own_hosts(config: &Config, bound: SocketAddr) -> Vec<String> {
 }
 
 fn client_address(config: &Config, bound: SocketAddr) -> String {
-    advertised_address(config.advertised.as_ref(), &config.listener, bound)
+    advertised_address(config.advertised.as_ref(), &config.listener, bound).to_string()
 }
 
 /// The address in the metadata. Without the scheme, clients with TLS would take the node for one behind a proxy, and

@@ -75,13 +75,11 @@ pub(crate) fn random_uuid() -> Result<Uuid, StartError> {
 
 /// The address that others are told to use for a listener. If it listens on every interface, that is the machine's
 /// name.
-pub(crate) fn advertised_address(advertised: Option<&Address>, listener: &Address, bound: SocketAddr) -> String {
-    match advertised {
-        Some(advertised) => advertised.to_string(),
-        None if bound.ip().is_unspecified() => {
-            let name = rustix::system::uname();
-            format!("{}:{}", name.nodename().to_string_lossy(), bound.port())
-        }
-        None => Address { host: listener.host.clone(), port: bound.port() }.to_string(),
-    }
+pub(crate) fn advertised_address(advertised: Option<&Address>, listener: &Address, bound: SocketAddr) -> Address {
+    let host = match advertised {
+        Some(advertised) => return advertised.clone(),
+        None if bound.ip().is_unspecified() => rustix::system::uname().nodename().to_string_lossy().into_owned(),
+        None => listener.host.clone(),
+    };
+    Address { host, port: bound.port() }
 }

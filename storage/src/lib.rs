@@ -56,7 +56,7 @@ pub use files::shutdown_marker::PreviousShutdown;
 pub use journal::{Journal, JournalStatus, LogKey};
 pub use log::recovery::RecoveryReport;
 pub use log::{ExpiredSegments, LogConfig, PartitionLog, RemovedSegments, ReplacedSegments, RetentionPolicy};
-pub use producer_state::{DuplicateCheck, IdempotencyConfig, ProducerState};
+pub use producer_state::{DuplicateCheck, IdempotencyConfig, ProducerDescription, ProducerState};
 pub use reader::{FileRange, Isolation, Located, LogReader, ReadMode, ReadResult};
 pub use store::disk_pool::{DiskPool, SyncObserver, WriteMode};
 pub use store::{DirectoryIdentity, Store};

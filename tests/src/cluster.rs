@@ -65,6 +65,7 @@ impl TestNode {
             limits: limits.clone(),
             cluster_config: std::collections::BTreeMap::new(),
             client_address: address.to_string(),
+            kafka_address: None,
             peer_address: None,
             roles: tidegate_cluster::Roles::BOTH,
             rack: None,

@@ -34,6 +34,7 @@ pub mod flights;
 pub mod guarded;
 pub mod http;
 pub mod issuer;
+pub mod kafka;
 pub mod later;
 pub mod ledger;
 pub mod live;

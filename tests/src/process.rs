@@ -34,6 +34,7 @@ pub struct Process {
     child: Child,
     address: SocketAddr,
     port: Arc<ReservedPort>,
+    kafka_port: ReservedPort,
     output: Output,
     readers: Vec<JoinHandle<()>>,
 }
@@ -115,11 +116,13 @@ impl Process {
             command.env(SMALL_JOURNAL.0, SMALL_JOURNAL.1);
         }
         let port = Arc::new(ReservedPort::new()?);
+        let kafka_port = ReservedPort::new()?;
         command
             .arg("serve")
             .arg("--data-dir")
             .arg(data)
             .args(["--listen", &port.address().to_string()])
+            .args(["--kafka-listen", &kafka_port.address().to_string()])
             .args(arguments);
         let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
         let output = Output::default();
@@ -143,7 +146,7 @@ impl Process {
                 }
             }
         };
-        let process = Self { child, address, port, output, readers };
+        let process = Self { child, address, port, kafka_port, output, readers };
         // A node with TLS answers no plain request. It prints its address when it is ready.
         if !process.output().contains(&format!("https://{address}")) {
             process.wait_ready()?;
@@ -154,6 +157,11 @@ impl Process {
     /// The node's address.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// The node's address for Kafka's clients.
+    pub fn kafka_address(&self) -> SocketAddr {
+        self.kafka_port.address()
     }
 
     /// The node's port. While a test keeps this, no other test's server gets the port, also after the node has ended.

@@ -11,6 +11,7 @@ mod deploy;
 mod disk;
 mod groups;
 mod guide;
+mod kafka;
 mod live;
 mod node;
 mod produce;

@@ -27,8 +27,15 @@ const HEARTBEAT_INTERVAL: &str = "broker.heartbeat.interval.ms";
 const SESSION_TIMEOUT: &str = "broker.session.timeout.ms";
 const LEARNER_TIMEOUT: &str = "controller.learner.timeout.ms";
 const REBALANCE_INTERVAL: &str = "leader.imbalance.check.interval.seconds";
+const MEMBER_HEARTBEAT: &str = "group.consumer.heartbeat.interval.ms";
+const MEMBER_TIMEOUT: &str = "group.consumer.session.timeout.ms";
 const REPLICA_LAG: &str = "replica.lag.time.max.ms";
 const TRANSACTION_TIMEOUT: &str = "transaction.max.timeout.ms";
+/// The name of the config that lets Kafka's clients create topics by asking for them.
+pub const AUTO_CREATE_TOPICS: &str = "auto.create.topics.enable";
+/// The name of the config with the default throttle of reassignments.
+pub const REASSIGNMENT_THROTTLE: &str = "follower.replication.throttled.rate";
+const INITIAL_REBALANCE_DELAY: &str = "group.initial.rebalance.delay.ms";
 /// The name of the config with the number of voters.
 pub const QUORUM_SIZE: &str = "controller.quorum.size";
 
@@ -39,11 +46,16 @@ const fn from(min: i64) -> ConfigType {
 /// The configs that are no defaults of topic configs.
 #[rustfmt::skip] // One config per line.
 const OWN: &[ConfigDefinition] = &[
+    topic_config::define(AUTO_CREATE_TOPICS, ConfigType::Boolean, "false", "Whether a Kafka client creates a missing topic by asking for its metadata. The client needs the right to create the topic. HTTP requests are not affected."),
     topic_config::define(AUTO_REBALANCE, ConfigType::Boolean, "true", "Whether the controller gives partitions back to their preferred leaders."),
     topic_config::define(HEARTBEAT_INTERVAL, from(10), "300", "Time between two heartbeats of a node to the controller, in ms; at most a third of broker.session.timeout.ms is used."),
     topic_config::define(SESSION_TIMEOUT, from(500), "2000", "Time without a heartbeat after which the controller fences a node, in ms."),
     topic_config::define(LEARNER_TIMEOUT, from(1_000), "3600000", "Time without a heartbeat after which the controller stops sending metadata to a node that does not vote, in ms."),
     topic_config::define(QUORUM_SIZE, ConfigType::OneOf(&["1", "3", "5"]), "3", "Number of nodes that vote in the metadata quorum, as far as there are enough nodes with the role controller."),
+    topic_config::define(REASSIGNMENT_THROTTLE, ConfigType::Integer { min: 1, max: i64::MAX }, "9223372036854775807", "Limit for copying in each reassignment that has no throttle of its own, in bytes per second and receiving node."),
+    topic_config::define(MEMBER_HEARTBEAT, ConfigType::Integer { min: 100, max: 60_000 }, "5000", "Time between two heartbeats of a Kafka client with group.protocol=consumer, in ms; at most a third of its session timeout is used."),
+    topic_config::define(MEMBER_TIMEOUT, ConfigType::Integer { min: 1_000, max: 1_800_000 }, "45000", "Time without a heartbeat after which a Kafka client with group.protocol=consumer is removed from its group, in ms."),
+    topic_config::define(INITIAL_REBALANCE_DELAY, from(0), "3000", "Time for which an empty group waits for further classic Kafka members before its first rebalance, in ms."),
     topic_config::define(REBALANCE_INTERVAL, from(1), "300", "Time between two checks for partitions that their preferred leader does not lead, in seconds."),
     topic_config::define(PARTITIONS, ConfigType::Integer { min: 1, max: limits::PARTITIONS_PER_TOPIC_MAX as i64 }, "1", "Number of partitions of a new topic, if the request does not set it."),
     topic_config::define(OFFSETS_RETENTION, from(1), "10080", "Time until a consumer group without members is deleted with its offsets, and until a group loses its offsets in a topic that its members no longer read, in minutes."),
@@ -61,6 +73,7 @@ const fn define(name: &'static str, topic_config: &'static str) -> ClusterConfig
 
 /// All configs of the cluster, ordered by name.
 pub const DEFINITIONS: &[ClusterConfigDefinition] = &[
+    own(AUTO_CREATE_TOPICS),
     own(AUTO_REBALANCE),
     own(HEARTBEAT_INTERVAL),
     own(SESSION_TIMEOUT),
@@ -68,6 +81,10 @@ pub const DEFINITIONS: &[ClusterConfigDefinition] = &[
     own(LEARNER_TIMEOUT),
     own(QUORUM_SIZE),
     define("durability", "durability"),
+    own(REASSIGNMENT_THROTTLE),
+    own(MEMBER_HEARTBEAT),
+    own(MEMBER_TIMEOUT),
+    own(INITIAL_REBALANCE_DELAY),
     define("idempotency.window.entries", "idempotency.window.entries"),
     define("idempotency.window.ms", "idempotency.window.ms"),
     own(REBALANCE_INTERVAL),
@@ -95,6 +112,7 @@ pub const DEFINITIONS: &[ClusterConfigDefinition] = &[
     own(REPLICA_LAG),
     own(TRANSACTION_TIMEOUT),
     define("unclean.leader.election.enable", "unclean.leader.election.enable"),
+    define(topic_config::VALUE_ENCODING, topic_config::VALUE_ENCODING),
 ];
 
 /// Another name of a config, with a larger unit, as in Kafka.
@@ -259,14 +277,29 @@ pub fn offsets_retention(config: Option<&BTreeMap<String, String>>) -> Duration 
     Duration::from_secs(60 * u64::from(minutes.unwrap_or(10_080_u32)))
 }
 
+/// The time for which an empty group waits for further classic members.
+pub fn initial_rebalance_delay(config: Option<&BTreeMap<String, String>>) -> Duration {
+    Duration::from_millis(accepted(config, INITIAL_REBALANCE_DELAY).parse().unwrap_or_default())
+}
+
 /// The longest timeout of a transaction.
 pub fn transaction_timeout_max(config: Option<&BTreeMap<String, String>>) -> Duration {
     let text = accepted(config, TRANSACTION_TIMEOUT);
     Duration::from_millis(text.parse().unwrap_or_default())
 }
 
+/// Whether a Kafka client creates a topic by asking for its metadata.
+pub fn auto_creates_topics(config: Option<&BTreeMap<String, String>>) -> bool {
+    accepted(config, AUTO_CREATE_TOPICS).eq_ignore_ascii_case("true")
+}
+
+/// The throttle of reassignments that have none of their own, in bytes per second.
+pub fn reassignment_throttle(config: Option<&BTreeMap<String, String>>) -> Option<u64> {
+    config?.get(REASSIGNMENT_THROTTLE)?.parse().ok()
+}
+
 /// The value of a config of the cluster itself; its default if this version does not accept the value.
-fn accepted<'a>(config: Option<&'a BTreeMap<String, String>>, name: &'static str) -> &'a str {
+pub(crate) fn accepted<'a>(config: Option<&'a BTreeMap<String, String>>, name: &'static str) -> &'a str {
     let value = config.and_then(|config| config.get(name)).filter(|value| own(name).accepts(value));
     value.map_or(own(name).default(), String::as_str)
 }

@@ -205,7 +205,7 @@ error_codes! {
         advice: "Stop if another client uses the name. Otherwise join the group again with `PUT`, and continue with the cursor of the answer.";
     /// The members of the group use another assignor.
     InconsistentAssignor = "inconsistent-assignor", "Inconsistent assignor", retryable: false, side_effects: None,
-        advice: "Join with the assignor that `assignor` names.";
+        advice: "Join with the assignor that `assignor` names. Without that field, Kafka clients assign by their own rules: use another group.";
     /// An active member of the group has the same `instance_id`. `member_id` names it.
     InstanceIdInUse = "instance-id-in-use", "Instance id in use", retryable: false, side_effects: None,
         advice: "Wait until the other member has left or its session timeout is over, or replace it with `takeover`.";

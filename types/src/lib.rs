@@ -23,6 +23,7 @@
 //! | [`producer_id`] | producer ids, epochs and sequences |
 //! | [`transaction`] | ids and outcomes of transactions |
 //! | [`topic_config`], [`cluster_config`] | configs of topics, and their defaults in the cluster |
+//! | [`group_config`] | configs of consumer groups |
 //! | [`amount`] | config values with readable units |
 //! | [`acl`] | operations and the other terms of ACLs |
 //! | [`error_code`] | the error codes |
@@ -38,6 +39,7 @@ pub mod cluster_config;
 pub mod compression;
 pub mod error_code;
 pub mod group;
+pub mod group_config;
 pub mod id;
 pub mod json_pointer;
 pub mod limits;

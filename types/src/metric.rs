@@ -97,6 +97,9 @@ pub const DEFINITIONS: &[MetricDefinition] = &[
     gauge("tidegate_waiting_requests", &[Label { name: "api", values: &["fetch"] }], Unit::Count, "Fetches that are waiting for new records."),
     gauge("tidegate_connections", &[], Unit::Count, "Open client connections."),
     counter("tidegate_connections_refused_total", &[], Unit::Count, "Connections refused because `limit.connections` were open."),
+    gauge("tidegate_kafka_connections", &[], Unit::Count, "Open connections of Kafka's clients."),
+    counter("tidegate_kafka_connections_closed_total", &[], Unit::Count, "Connections of Kafka's clients that the node has closed for an error; the log has the reason."),
+    histogram("tidegate_kafka_request_seconds", &[API], Unit::Seconds, "Time from a request of Kafka's protocol to its response, by request, with all waits."),
     gauge("tidegate_in_flight_bytes", &[], Unit::Bytes, "Size of the requests and responses in progress; `limit.in.flight.bytes` is the limit."),
     gauge("tidegate_live_subscriptions", &[], Unit::Count, "Open subscriptions over WebSocket, server-sent events and NDJSON."),
     counter("tidegate_live_encoded_records_total", &[], Unit::Count, "Records that were encoded for subscriptions. Subscriptions at the same position share them."),
@@ -166,7 +169,7 @@ pub const DEFINITIONS: &[MetricDefinition] = &[
     histogram("tidegate_log_fsync_seconds", &[], Unit::Seconds, "Duration of a sync of a log or of the journal; check it first if produce requests are slow."),
     histogram("tidegate_batch_records", &[], Unit::Count, "Records in a written batch."),
     counter("tidegate_cold_reads_total", &[], Unit::Count, "Reads for fetches that had to wait for the disk; each reads a page of records, or up to 1 MiB of stored batches."),
-    counter("tidegate_fetch_bytes_total", &[Label { name: "path", values: &["sendfile", "copy"] }], Unit::Bytes, "Bytes of stored batches sent by `…/batches`, by path: `sendfile` from the file to the socket in the kernel, `copy` through the node's memory (HTTP/2, TLS, small batches between aborted ones)."),
+    counter("tidegate_fetch_bytes_total", &[Label { name: "path", values: &["sendfile", "copy"] }], Unit::Bytes, "Bytes of stored batches sent by `…/batches` and to Kafka's clients, by path: `sendfile` from the file to the socket in the kernel, `copy` through the node's memory (HTTP/2, TLS, small batches between aborted ones)."),
     // Producers and keys.
     counter("tidegate_produce_replays_total", &[], Unit::Count, "Duplicate requests, which were not written again."),
     gauge("tidegate_producers", &[], Unit::Count, "Producers whose state is stored, counted once per partition."),

@@ -7,6 +7,21 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits;
 
+/// The names of internal topics, present and planned, and those of Kafka. Clients may have any other name, so the list
+/// must never grow. `__checksum` is the last entry of checkpoint files.
+const RESERVED: [&str; 8] = [
+    "__audit",
+    "__checksum",
+    "__cluster_metadata",
+    "__consumer_offsets",
+    "__queue_state",
+    "__remote_log_metadata",
+    "__share_group_state",
+    "__transaction_state",
+];
+/// The names of all further internal topics begin with this.
+const RESERVED_PREFIX: &str = "__tidegate";
+
 /// Why a name was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
@@ -54,9 +69,14 @@ impl TopicName {
         &self.0
     }
 
-    /// Whether this is an internal topic (`__…`, as in Kafka).
+    /// Whether this is an internal topic.
     pub fn is_internal(&self) -> bool {
-        self.0.starts_with("__")
+        Self::is_reserved(&self.0)
+    }
+
+    /// Whether only an internal topic can have this name.
+    pub fn is_reserved(name: &str) -> bool {
+        name.starts_with("__") && (RESERVED.contains(&name) || name.starts_with(RESERVED_PREFIX))
     }
 }
 

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::compression::Codec;
 use crate::limits;
+use crate::record::Encoding;
 use crate::time::Timestamp;
 
 /// When a record counts as written.
@@ -61,7 +62,7 @@ pub enum ConfigType {
     Ratio,
     /// One of these words.
     OneOf(&'static [&'static str]),
-    /// One or more of these words, separated by commas.
+    /// Any number of these words, separated by commas.
     ListOf(&'static [&'static str]),
     /// `true` or `false`.
     Boolean,
@@ -86,7 +87,7 @@ impl ConfigType {
             Self::Integer { min, max } => value.parse().is_ok_and(|n: i64| (min..=max).contains(&n)),
             Self::Ratio => value.parse().is_ok_and(|n: f64| (0.0..=1.0).contains(&n)),
             Self::OneOf(words) => words.contains(&value),
-            Self::ListOf(words) => value.split(',').all(|word| words.contains(&word.trim())),
+            Self::ListOf(words) => value.is_empty() || value.split(',').all(|word| words.contains(&word.trim())),
             Self::Boolean => matches!(value, "true" | "false"),
         }
     }
@@ -168,10 +169,13 @@ pub(crate) const fn define(
 /// The largest `long`, which means "never" in Kafka.
 const NEVER: &str = "9223372036854775807";
 
+/// The name of the config with the encoding of values that have none of their own.
+pub const VALUE_ENCODING: &str = "value.encoding";
+
 /// All topic configs, ordered by name.
 #[rustfmt::skip]
 pub const DEFINITIONS: &[ConfigDefinition] = &[
-    define("cleanup.policy", ConfigType::ListOf(&["delete", "compact"]), "delete", "How old records are removed: 'delete' deletes old segments; 'compact' keeps only the latest record of each key and requires keys."),
+    define("cleanup.policy", ConfigType::ListOf(&["delete", "compact"]), "delete", "How old records are removed: 'delete' deletes old segments; 'compact' keeps only the latest record of each key and requires keys. An empty list keeps all records."),
     define("compression.type", ConfigType::OneOf(&["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"]), "producer", "Compression of batches on disk; 'producer' keeps the producer's compression."),
     define("delete.retention.ms", at_least(0), "86400000", "Time for which a compacted topic keeps tombstones after their first compaction, in ms."),
     define("durability", ConfigType::OneOf(&["fsync", "replicated"]), "fsync", "When a record counts as written: 'fsync' when it is synced to disk, 'replicated' when the operating system has it on every in-sync replica."),
@@ -182,7 +186,7 @@ pub const DEFINITIONS: &[ConfigDefinition] = &[
     define("idempotency.window.ms", ConfigType::Integer { min: 1_000, max: 604_800_000 }, "600000", "Time for which a partition stores an Idempotency-Key after its records were written, in ms."),
     define("index.interval.bytes", ConfigType::Integer { min: 0, max: i32::MAX as i64 }, "4096", "Size of the log between two entries of the offset index, in bytes."),
     define("max.compaction.lag.ms", at_least(1), NEVER, "Maximum time from the writing of a record to its compaction, in ms."),
-    define("max.message.bytes", ConfigType::Integer { min: 1024, max: limits::BATCH_BYTES_MAX as i64 }, "1048588", "Maximum size of a stored batch, in bytes."),
+    define("max.message.bytes", ConfigType::Integer { min: 0, max: limits::BATCH_BYTES_MAX as i64 }, "1048588", "Maximum size of a stored batch, in bytes."),
     define("message.timestamp.after.max.ms", at_least(0), "3600000", "Maximum time by which a record's timestamp can be later than the node's clock, in ms."),
     define("message.timestamp.before.max.ms", at_least(0), NEVER, "Maximum time by which a record's timestamp can be earlier than the node's clock, in ms."),
     define("message.timestamp.type", ConfigType::OneOf(&["CreateTime", "LogAppendTime"]), "CreateTime", "Source of records' timestamps: the producer (CreateTime) or the leader's clock at the time of writing (LogAppendTime)."),
@@ -195,6 +199,7 @@ pub const DEFINITIONS: &[ConfigDefinition] = &[
     define("segment.index.bytes", ConfigType::Integer { min: 1024, max: i32::MAX as i64 }, "10485760", "Maximum size of a segment's index in bytes; then a new segment begins."),
     define("segment.ms", at_least(1), "604800000", "Maximum time for which a segment is written, in ms; then a new segment begins. The records' timestamps have no influence."),
     define("unclean.leader.election.enable", ConfigType::Boolean, "false", "Whether a replica that is not in sync can become the leader if no other replica can. Records may then be lost."),
+    define(VALUE_ENCODING, ConfigType::OneOf(&["unknown", "json", "text", "bytes"]), "unknown", "Encoding in which HTTP readers get values that have none of their own, such as those of Kafka's clients. The stored bytes do not change."),
 ];
 
 /// Why a config was refused.
@@ -297,6 +302,8 @@ pub struct TopicConfig {
     pub segment_index_bytes: u64,
     /// `segment.ms`
     pub segment_ms: u64,
+    /// `value.encoding`
+    pub value_encoding: Encoding,
 }
 
 impl TopicConfig {
@@ -348,6 +355,7 @@ impl TopicConfig {
             segment_bytes: unsigned("segment.bytes"),
             segment_index_bytes: unsigned("segment.index.bytes"),
             segment_ms: unsigned("segment.ms"),
+            value_encoding: Encoding::from_config(get(VALUE_ENCODING)),
         })
     }
 
@@ -411,7 +419,7 @@ mod tests {
             ("segment.bytes", "1GiB"),
             ("retention.ms", "-2"),
             ("retention.ms", "9223372036854775808"),
-            ("cleanup.policy", ""),
+            ("cleanup.policy", ","),
             ("cleanup.policy", "compact,purge"),
             ("durability", "none"),
             ("min.cleanable.dirty.ratio", "NaN"),

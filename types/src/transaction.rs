@@ -64,7 +64,8 @@ pub struct TransactionId {
     pub begun_at: Timestamp,
     /// The producer of its batches.
     pub producer: ProducerEpoch,
-    /// Whether one request begins, writes and commits it.
+    /// Whether one request begins, writes and commits it. The outcome is then not remembered under this id, so the
+    /// transactions of Kafka's clients have this flag too.
     pub is_single_request: bool,
 }
 

@@ -62,11 +62,22 @@ fn listen_at(address: SocketAddr) -> io::Result<TcpListener> {
     socket.listen(BACKLOG)
 }
 
+/// A limit on open connections. Listeners with clones of it share the limit.
+#[derive(Debug, Clone)]
+pub struct ConnectionLimit(Arc<Semaphore>);
+
+impl ConnectionLimit {
+    /// Allows this number of connections at a time.
+    pub fn new(connections: usize) -> Self {
+        Self(Arc::new(Semaphore::new(connections)))
+    }
+}
+
 /// Limits of a listener.
 #[derive(Debug)]
 pub struct ListenerConfig {
     /// Connections at a time.
-    pub connections_max: usize,
+    pub connections: ConnectionLimit,
     /// `None` closes a connection beyond the limit at once.
     pub refusal: Option<Refusal>,
     /// Counts the open connections.
@@ -137,7 +148,7 @@ pub async fn run<F: Future<Output = ()> + Send + 'static>(
         serve,
         refusal: config.refusal,
         refusing: Arc::new(Semaphore::new(REFUSING_MAX)),
-        slots: Arc::new(Semaphore::new(config.connections_max)),
+        slots: Arc::clone(&config.connections.0),
         ended: Arc::new(Notify::new()),
         tracker: TaskTracker::new(),
         stages,

@@ -120,7 +120,11 @@ fn transaction_extras(problem: ApiError, error: TransactionError) -> ApiError {
         TransactionError::ConditionFailed { expected, records_end } => {
             problem.with("expected_offset", expected.get()).with("records_end", records_end.get())
         }
-        TransactionError::NotFound | TransactionError::Committed | TransactionError::Conflict => problem,
+        TransactionError::NotFound
+        | TransactionError::NotOpen
+        | TransactionError::OldConnection
+        | TransactionError::Committed
+        | TransactionError::Conflict => problem,
     }
 }
 
@@ -139,10 +143,10 @@ fn commit_extras(problem: ApiError, error: &CommitError) -> ApiError {
 
 fn member_extras(problem: ApiError, error: &MemberError) -> ApiError {
     match error {
-        MemberError::Unknown(_) => problem,
         MemberError::Fenced { current, .. } => problem.with("current_epoch", *current),
         MemberError::InconsistentAssignor { current } => problem.with("assignor", current.name()),
         MemberError::InstanceInUse { member } => problem.with("member_id", member.as_str()),
+        _ => problem,
     }
 }
 

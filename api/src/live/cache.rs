@@ -141,7 +141,9 @@ impl Source {
         let work = if is_expensive { Work::Unpacking } else { Work::on_batches(&batches) };
         let source = Arc::clone(self);
         let memory = gateway.in_flight().clone();
-        let encode = move || Chunk::encode(source.log.id().partition, batches, start..end, &source.selection, &memory);
+        let encoding = self.log.value_encoding();
+        let encode =
+            move || Chunk::encode(source.log.id().partition, encoding, batches, start..end, &source.selection, &memory);
         let chunk = gateway.compute(work, encode).await??;
         metrics::counter!("tidegate_live_encoded_records_total").increment(chunk.entries.len() as u64);
         self.cache.charge(self, start, chunk.memory());

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use tidegate_cluster::{Admission, LatestOffsets};
 use tidegate_types::batch::Excerpt;
 use tidegate_types::limits::BATCH_HEADER_BYTES;
-use tidegate_types::{Codec, Offset, PartitionIndex, Record, StoredBatch, StoredBatches, Timestamp};
+use tidegate_types::{Codec, Encoding, Offset, PartitionIndex, Record, StoredBatch, StoredBatches, Timestamp};
 
 use crate::error::ApiError;
 use crate::filter::{Filter, SCAN_TIME, Tally};
@@ -95,6 +95,7 @@ impl Chunk {
     /// As [`UnpackError::into_problem`], if that happens at the first offset.
     pub(super) fn encode(
         partition: PartitionIndex,
+        encoding: Encoding,
         batches: Bytes,
         offsets: Range<Offset>,
         selection: &Selection,
@@ -106,7 +107,7 @@ impl Chunk {
             }
             Format::Batches => None,
         };
-        json.iter_mut().for_each(|json| json.begin_partition(None, partition));
+        json.iter_mut().for_each(|json| json.begin_partition(None, partition, encoding));
         let chunk = Self {
             next: offsets.start,
             made: Instant::now(),
@@ -263,7 +264,6 @@ impl Encoder<'_> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use tidegate_types::Encoding;
 
     use super::*;
     use crate::filter::FilterFields;
@@ -300,7 +300,9 @@ mod tests {
             let end = Offset::new(log.len() as u64).unwrap();
             let memory = Admission::new("test", usize::MAX);
             let stored = batch(0, &records).into();
-            let chunk = Chunk::encode(PartitionIndex::new(0), stored, Offset::ZERO..end, &selection, &memory).unwrap();
+            let partition = PartitionIndex::new(0);
+            let offsets = Offset::ZERO..end;
+            let chunk = Chunk::encode(partition, Encoding::Unknown, stored, offsets, &selection, &memory).unwrap();
             let mut next = Offset::ZERO;
             let mut tally = Tally::default();
             let mut sent = Vec::new();

@@ -22,7 +22,8 @@ const ALLOWED_PREFIXES: [&str; 2] = ["record-header-", "ce-"];
 const EXPOSED_HEADERS: &str = "next-offset, high-watermark, last-stable-offset, log-start-offset, caught-up, \
     leader-epoch, preferred-replica, etag, location, retry-after, ratelimit, \
     ratelimit-policy, producer-duplicate, producer-epoch, producer-expected-seq, producer-next-seq, producer-received-seq, \
-    idempotency-replayed, idempotency-window, record-key, record-key-base64, record-timestamp, record-tombstone, record-event-omitted, \
+    idempotency-replayed, idempotency-window, record-key, record-key-base64, record-key-omitted, \
+    record-timestamp, record-tombstone, record-event-omitted, \
     preference-applied, metadata-version, request-id, ce-id, ce-source, ce-specversion, ce-type, ce-time, ce-subject, ce-dataschema";
 const MAX_AGE_SECONDS: &str = "7200";
 

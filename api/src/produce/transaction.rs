@@ -223,7 +223,7 @@ fn add_part(
     let name =
         TopicName::new(&part.topic).map_err(|error| ApiError::invalid("/topic", "topic-name", error.to_string()))?;
     if name.is_internal() {
-        return Err(ApiError::invalid("/topic", "reserved-name", "names that begin with '__' are reserved"));
+        return Err(ApiError::invalid("/topic", "reserved-name", "this name is reserved for an internal topic"));
     }
 
     let topic = gateway.topic(name.as_str())?;

@@ -14,7 +14,7 @@ use super::json_text::{put_base64, put_integer, put_string};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum ValueShape {
-    /// The shape in which each value was produced.
+    /// The shape in which each value was produced. For values of Kafka's clients, the topic's `value.encoding`.
     #[default]
     Auto,
     /// `value` if it is JSON, otherwise `text` or `base64`.
@@ -41,6 +41,8 @@ const OMITTED_KEY_BYTES_MAX: usize = 256;
 #[derive(Debug)]
 pub(crate) struct RecordWriter {
     format: ValueFormat,
+    /// The topic's `value.encoding`.
+    encoding: Encoding,
     /// The beginning of each object, up to the value of `offset`.
     prefix: Vec<u8>,
     /// The output doubles its capacity up to this many bytes. Beyond that it grows by what a record needs.
@@ -52,11 +54,13 @@ pub(crate) struct RecordWriter {
 impl RecordWriter {
     /// `permit` counts the present capacity of the output.
     pub(crate) fn new(format: ValueFormat, doubling_max: usize, permit: Permit) -> Self {
-        Self { format, prefix: Vec::new(), doubling_max, permit }
+        Self { format, encoding: Encoding::Unknown, prefix: Vec::new(), doubling_max, permit }
     }
 
-    /// The next records belong to this partition. They name the topic if there is one.
-    pub(crate) fn begin_partition(&mut self, topic: Option<&TopicName>, partition: PartitionIndex) {
+    /// The next records belong to this partition. They name the topic if there is one. `encoding` applies to values
+    /// that have none of their own.
+    pub(crate) fn begin_partition(&mut self, topic: Option<&TopicName>, partition: PartitionIndex, encoding: Encoding) {
+        self.encoding = encoding;
         let prefix = &mut self.prefix;
         prefix.clear();
         prefix.push(b'{');
@@ -124,7 +128,7 @@ impl RecordWriter {
 
     fn put_record(&self, out: &mut Vec<u8>, record: &Record<'_>) {
         self.put_start(out, record);
-        put_value(out, record, self.format);
+        put_value(out, record.value, record.encoding.or(self.encoding), self.format);
         if !record.headers.is_empty() {
             out.extend_from_slice(b",\"headers\":");
             put_header_list(out, record.headers);
@@ -133,12 +137,12 @@ impl RecordWriter {
     }
 }
 
-fn put_value(out: &mut Vec<u8>, record: &Record<'_>, format: ValueFormat) {
-    let Some(value) = record.value else {
+fn put_value(out: &mut Vec<u8>, value: Option<&[u8]>, encoding: Encoding, format: ValueFormat) {
+    let Some(value) = value else {
         out.extend_from_slice(b",\"tombstone\":true");
         return;
     };
-    let as_json = match (format.shape, record.encoding) {
+    let as_json = match (format.shape, encoding) {
         (ValueShape::Auto, Encoding::Json) | (ValueShape::Json, _) => true,
         (ValueShape::Auto, Encoding::Unknown | Encoding::Text) | (ValueShape::Text, _) => false,
         (ValueShape::Auto, Encoding::Bytes) | (ValueShape::Base64, _) => {
@@ -203,7 +207,7 @@ mod tests {
     fn written(records: &[TestRecord<'_>], shape: ValueShape) -> Vec<Vec<u8>> {
         let permit = Admission::new("test", usize::MAX).admit(0).unwrap();
         let mut writer = RecordWriter::new(ValueFormat { shape, json_depth: 128 }, 1 << 20, permit);
-        writer.begin_partition(None, PartitionIndex::new(3));
+        writer.begin_partition(None, PartitionIndex::new(3), Encoding::Unknown);
         let stored = StoredBatch::parse(&batch(0, records).into()).unwrap().records().unwrap();
         let write = |record: Result<Record<'_>, _>| {
             let mut out = Vec::new();

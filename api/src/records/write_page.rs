@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use tidegate_cluster::{Admission, Error, Fetched, Permit, Work};
 use tidegate_types::batch::Records;
-use tidegate_types::{Offset, PartitionIndex, StoredBatch, StoredBatches, TopicName};
+use tidegate_types::{Encoding, Offset, PartitionIndex, StoredBatch, StoredBatches, TopicName};
 
 use super::unpack::{UnpackError, unpack_verified};
 use super::write_json::{RecordWriter, ValueFormat};
@@ -115,7 +115,7 @@ impl<'l> PageWriter<'l> {
     }
 
     /// Writes the records of one partition until the page is full. Returns the offset at which the next page begins.
-    /// With `topic`, each record names its topic.
+    /// With `topic`, each record names its topic. `encoding` is the topic's `value.encoding`.
     ///
     /// # Errors
     /// If nothing was written yet: 500 `corrupt-log` for a batch that cannot be read, 503 `overloaded` if there is no
@@ -124,9 +124,10 @@ impl<'l> PageWriter<'l> {
         &mut self,
         topic: Option<&TopicName>,
         fetched: &Fetched,
+        encoding: Encoding,
         admission: &Admission,
     ) -> Result<(Offset, PageSpace), ApiError> {
-        self.writer.begin_partition(topic, fetched.partition.partition);
+        self.writer.begin_partition(topic, fetched.partition.partition, encoding);
         self.partition = fetched.partition.partition;
         let mut next_offset = fetched.start;
         for batch in StoredBatches::new(fetched.batches.clone()) {

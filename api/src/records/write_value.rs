@@ -12,15 +12,20 @@ use tidegate_types::{Encoding, Offset, PartitionIndex, StoredBatch, StoredBatche
 
 use super::cloud_events::is_structured;
 use super::event_headers;
+use super::json_scanner::check;
 use super::unpack::{UnpackError, unpack};
 use crate::error::ApiError;
 
 const KEY: HeaderName = HeaderName::from_static("record-key");
 const KEY_BASE64: HeaderName = HeaderName::from_static("record-key-base64");
+const KEY_OMITTED: HeaderName = HeaderName::from_static("record-key-omitted");
 const TIMESTAMP: HeaderName = HeaderName::from_static("record-timestamp");
 const TOMBSTONE: HeaderName = HeaderName::from_static("record-tombstone");
 /// The record is a CloudEvent whose attributes cannot be headers.
 const EVENT_OMITTED: HeaderName = HeaderName::from_static("record-event-omitted");
+
+/// Kafka's clients can write longer keys. With such a header, HTTP clients would refuse the response.
+const KEY_BYTES_MAX: usize = 64 << 10;
 
 /// Types that a browser may show: none of them can run scripts.
 const SHOWN: &[&str] = &[
@@ -64,6 +69,11 @@ pub(crate) fn headers(found: &FoundRecord) -> HeaderMap {
 /// A key of visible ASCII is written as it is. HTTP drops white space at the ends of a header, so such keys are written
 /// as base64.
 fn put_key(headers: &mut HeaderMap, key: &[u8]) {
+    if key.len() > KEY_BYTES_MAX {
+        headers.insert(KEY_OMITTED, HeaderValue::from_static("true"));
+        return;
+    }
+
     let is_plain = key.iter().all(|byte| (0x20..0x7f).contains(byte)) && key.trim_ascii().len() == key.len();
     let plain = if is_plain { HeaderValue::from_bytes(key).ok() } else { None };
     match plain {
@@ -120,6 +130,21 @@ pub(crate) struct FoundRecord {
     content_type: Option<Vec<u8>>,
     /// The attributes of a CloudEvent in binary mode; empty for other records. `None` if they cannot be headers.
     event: Option<Vec<(HeaderName, HeaderValue)>>,
+}
+
+impl FoundRecord {
+    /// Gives a value without an encoding that of its topic, if the value is valid in it.
+    pub(crate) fn assuming(self, of_topic: Encoding, json_depth: usize) -> Self {
+        let text = || std::str::from_utf8(self.value.as_deref()?).ok();
+        let encoding = match (self.encoding, of_topic) {
+            (Encoding::Unknown, Encoding::Json) if text().is_some_and(|text| check(text, json_depth).is_ok()) => {
+                Encoding::Json
+            }
+            (Encoding::Unknown, Encoding::Json | Encoding::Text) if text().is_some() => Encoding::Text,
+            (own, _) => own,
+        };
+        Self { encoding, ..self }
+    }
 }
 
 impl From<&Record<'_>> for FoundRecord {

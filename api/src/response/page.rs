@@ -30,6 +30,7 @@ pub(crate) async fn respond<E: Serialize>(
     let own = gateway.clone();
     let write = move || -> Result<_, ApiError> {
         let mut writer = PageWriter::new(stored_bytes, &limits, own.in_flight())?;
+        let image = own.metadata().image;
         let mut read = Vec::with_capacity(fetched.len());
         let mut space = PageSpace::Left;
         let mut failure = None;
@@ -40,7 +41,8 @@ pub(crate) async fn respond<E: Serialize>(
                 next_offset = fetched.next_offset;
             } else if space == PageSpace::Left {
                 let before = writer.records();
-                match writer.write_partition(Some(&fetched.partition.topic), &fetched, own.in_flight()) {
+                let encoding = image.value_encoding(&fetched.partition.topic);
+                match writer.write_partition(Some(&fetched.partition.topic), &fetched, encoding, own.in_flight()) {
                     Ok(written) => (next_offset, space) = written,
                     // Other partitions can have records.
                     Err(error) => _ = failure.get_or_insert(error.with("topic", fetched.partition.topic.as_str())),

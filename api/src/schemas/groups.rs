@@ -151,6 +151,7 @@ impl JoinGroup {
             session_timeout_ms,
             max_poll_interval_ms,
             join_id: self.join_id.filter(|id| !id.is_empty()),
+            ..GroupSubscription::default()
         })
     }
 }

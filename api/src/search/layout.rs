@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use tidegate_cluster::{Admission, Permit};
-use tidegate_types::{Offset, PartitionIndex, Record, StoredBatch, StoredBatches, TopicPartition};
+use tidegate_types::{Encoding, Offset, PartitionIndex, Record, StoredBatch, StoredBatches, TopicPartition};
 
 use crate::error::ApiError;
 use crate::records::json_text::put_base64;
@@ -49,6 +49,8 @@ pub(super) fn record_bytes(record: &Record<'_>) -> usize {
 /// Takes the records of a page partition by partition, and puts them into the order of the page.
 pub(super) struct PageEncoder {
     layout: Layout,
+    /// The topic's `value.encoding`.
+    encoding: Encoding,
     memory: Admission,
     json: RecordWriter,
     out: Vec<u8>,
@@ -57,19 +59,24 @@ pub(super) struct PageEncoder {
 }
 
 impl PageEncoder {
-    pub(super) fn new(layout: Layout, records: usize, memory: &Admission) -> Result<Self, ApiError> {
+    pub(super) fn new(
+        layout: Layout,
+        encoding: Encoding,
+        records: usize,
+        memory: &Admission,
+    ) -> Result<Self, ApiError> {
         let format = match layout {
             Layout::Json { format, .. } | Layout::Lines(format) => format,
             Layout::Csv => ValueFormat { shape: ValueShape::Text, json_depth: 0 },
         };
         let json = RecordWriter::new(format, 8 << 20, memory.admit(0)?);
-        Ok(Self { layout, memory: memory.clone(), json, out: Vec::new(), places: vec![0..0; records] })
+        Ok(Self { layout, encoding, memory: memory.clone(), json, out: Vec::new(), places: vec![0..0; records] })
     }
 
     /// Encodes records of `batches`. `wanted` is ordered by offset.
     pub(super) fn add(&mut self, at: &TopicPartition, batches: Bytes, wanted: &[PageRecord]) -> Result<(), ApiError> {
         let (Some(first), Some(last)) = (wanted.first(), wanted.last()) else { return Ok(()) };
-        self.json.begin_partition(None, at.partition);
+        self.json.begin_partition(None, at.partition, self.encoding);
         let mut batches = StoredBatches::new(batches)
             .take_while(|batch| !batch.as_ref().is_ok_and(|it| it.header.base_offset > last.offset.to_i64()));
         batches

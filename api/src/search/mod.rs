@@ -208,7 +208,8 @@ impl Search {
 
     /// Reads and encodes `hits`, each at its place. Records that were deleted since the scan are left out.
     async fn encode(&self, mut hits: Vec<PageRecord>, layout: Layout) -> Result<(Vec<u8>, Permit), ApiError> {
-        let mut encoder = PageEncoder::new(layout, hits.len(), self.gateway.in_flight())?;
+        let mut encoder =
+            PageEncoder::new(layout, self.topic.config.value_encoding, hits.len(), self.gateway.in_flight())?;
         hits.sort_unstable();
         for mut unread in hits.chunk_by(|a, b| a.part == b.part) {
             let log = &self.logs[unread[0].part];

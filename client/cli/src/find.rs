@@ -99,7 +99,7 @@ async fn find(arguments: &Arguments, key: Bytes, invocation: &Invocation, show: 
     let known = known(&topic, &selected, &range)?;
     let spans = spans(&client, &topic.name, &known, &range, now).await?;
 
-    let options = ReadOptions { key: Some(key), timeout: invocation.timeout(), ..ReadOptions::default() };
+    let options = ReadOptions { key: Some(key), timeout: invocation.timeout(), ..ReadOptions::of(&topic) };
     let mut reader = Reader::open(&client, &topic.name, &spans, options).await?;
     let mut scanned = 0_u64;
     let mut latest = BTreeMap::new();

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap_complete::ArgValueCompleter;
 use serde::Serialize;
 use tidegate_client::{Client, MoveGoal, MovePlan, PartitionDescription, PlannedMove, Reassignment};
-use tidegate_types::ErrorCode;
+use tidegate_types::{ErrorCode, TopicName};
 
 use crate::failure::Failure;
 use crate::invocation::Invocation;
@@ -117,7 +117,7 @@ pub(crate) fn run(command: &PartitionCommand, invocation: &Invocation) -> Result
         match command {
             PartitionCommand::List { topics, node } => {
                 let mut listed = partitions(&client, topics).await?;
-                let is_shown = |topic: &str| !topics.is_empty() || node.is_some() || !topic.starts_with("__");
+                let is_shown = |topic: &str| !topics.is_empty() || node.is_some() || !TopicName::is_reserved(topic);
                 listed.retain(|it| is_shown(&it.topic) && node.is_none_or(|node| it.of.replicas.contains(&node)));
                 output.list(
                     &listed,

@@ -74,7 +74,8 @@ pub(crate) fn run(arguments: &Arguments, invocation: &Invocation) -> Result<(), 
 async fn tail(arguments: &Arguments, invocation: &Invocation, show: &mut Show<'_>) -> Result<(), Failure> {
     let client = invocation.client()?;
     let topic = invocation.watched(client.describe_topic(&arguments.topic)).await?;
-    let options = ReadOptions { limit: Some(arguments.lines), timeout: invocation.timeout(), ..ReadOptions::default() };
+    let options =
+        ReadOptions { limit: Some(arguments.lines), timeout: invocation.timeout(), ..ReadOptions::of(&topic) };
     let from = if arguments.lines == 0 { PositionArgument::End } else { PositionArgument::BeforeEnd(arguments.lines) };
     let range = Range { from, until: None, follow: false };
     let known = known(&topic, &arguments.partitions, &range)?;

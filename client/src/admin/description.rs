@@ -178,6 +178,9 @@ pub struct NodeDescription {
     /// The address for other nodes, if the node has a peer listener.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub peer_address: Option<String>,
+    /// The address for Kafka's clients, if the node has a Kafka listener.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kafka_address: Option<String>,
     /// The number of partitions that the node leads.
     #[serde(default)]
     pub leaders: u64,

@@ -58,6 +58,9 @@ pub struct GroupMember {
     /// Whether the member has left, and its partitions are kept for it.
     #[serde(default)]
     pub held: bool,
+    /// `classic` or `consumer` for a Kafka client.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kafka_protocol: Option<String>,
 }
 
 /// How far a group is in a partition.

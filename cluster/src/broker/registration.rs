@@ -69,7 +69,26 @@ impl Broker {
         if image.cluster_version >= version::OWNERS && image.nodes.len() == 1 && !image.topics.is_empty() {
             self.propose_patiently(Command::AgeLeaderEpochs { now: self.now() }).await?.map_err(refused)?;
         }
+        self.advertise_kafka().await
+    }
+
+    /// Stores the node's address for Kafka's clients, if the cluster version allows that.
+    async fn advertise_kafka(&self) -> Result<(), Error> {
+        if self.metadata().image.has_kafka()
+            && let Some(address) = self.config().kafka_address.clone()
+            && let Some(Node { node_id, broker_epoch, kafka_address: None, .. }) = self.own_node()
+        {
+            // A rejection means that another process has registered. This one then registers again.
+            let _ = self.propose_patiently(Command::AdvertiseKafka { node_id, broker_epoch, address }).await?;
+        }
         Ok(())
+    }
+
+    async fn advertise_after_upgrade(self) {
+        let has_kafka = self.inner.metadata.clone().wait_for(|now| now.image.has_kafka()).await.is_ok();
+        if has_kafka && let Err(error) = self.advertise_kafka().await {
+            tracing::error!(%error, "Kafka's clients do not get the address of this node");
+        }
     }
 
     /// Puts the node online after its logs are opened, and starts the tasks that keep it so.
@@ -87,6 +106,7 @@ impl Broker {
         self.inner.partitions.spawn(|_| self.clone().run_compaction());
         self.inner.partitions.spawn(|_| self.clone().resign());
         self.inner.partitions.spawn(|_| self.clone().abort_orphans());
+        self.inner.partitions.spawn(|_| self.clone().advertise_after_upgrade());
         if self.config().peer_address.is_some() {
             self.inner.partitions.spawn(|_| self.clone().stay_online());
             self.inner.partitions.spawn(|_| self.clone().propose_in_sync());

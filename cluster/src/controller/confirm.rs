@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::Controller;
 use super::confirmations::{Answer, Confirmations, Hashed};
-use super::messages::{ConfirmCall, ConfirmReply};
+use super::messages::{ConfirmCall, ConfirmReply, Withdrawal};
 use crate::metadata::image::{MetadataImage, NodeState, VersionedImage};
 use crate::metadata::quorum::{MetadataQuorum as _, QuorumMembership, StampPace};
 use crate::metadata::state::MetadataState;
@@ -82,7 +82,7 @@ impl Controller {
         }
 
         let own_vote = self.quorum.is_member(me).then_some(me.node_id);
-        let time = image.controller_config.session_timeout * 9 / 10;
+        let time = lease_time(image);
         let lease_of = |voters: &Option<Vec<NodeId>>| {
             self.confirmations().lease(voters.as_ref().unwrap_or(&membership.voters), own_vote, published.version, time)
         };
@@ -143,15 +143,44 @@ impl Controller {
         program(node) == program(self.identity().node_id)
     }
 
-    pub(super) async fn answer_confirm(&self, call: ConfirmCall) -> ConfirmReply {
+    /// Lets all voters stop confirming a node, and waits until its lease has ended. It then answers no reader, even if
+    /// it never learns of its fence. A silent node has little or nothing left.
+    pub(super) async fn end_lease(&self, node: NodeId, since: u64) {
+        let lease = lease_time(&self.metadata().image);
+        let withdrawal = Withdrawal { node, since };
+        let own_left = self.grants.lock().withdraw(withdrawal, lease, Instant::now());
+
+        let withdraw = |client: PeerClient| async move {
+            let call = ConfirmCall { awaited: None, withdrawal: Some(withdrawal) };
+            let reply = client.call_json::<ConfirmReply>(Kind::Confirm, &call, SPREAD_WAIT).await;
+            sleep(reply.ok().and_then(|reply| reply.lease_left).unwrap_or_default().min(lease)).await;
+        };
+        let mut voters = self.quorum.membership().voters;
+        voters.retain(|voter| ![node, self.identity().node_id].contains(voter));
+        let others = Vec::from_iter(voters.into_iter().filter_map(|voter| self.quorum.client(voter)).map(withdraw));
+        tokio::join!(sleep(own_left), join_all(others));
+    }
+
+    pub(super) async fn answer_confirm(&self, from: NodeIdentity, call: ConfirmCall) -> ConfirmReply {
         if let Some(version) = call.awaited {
             let _ = timeout(SPREAD_WAIT, self.quorum.watch().wait_for(|now| now.version >= version)).await;
         }
 
-        let version = self.metadata().version;
+        let VersionedImage { version, image } = self.metadata();
+        let withdrawal = call.withdrawal.filter(|_| self.quorum.is_member(from));
+        let asks_for_lease = call.awaited.is_none() && call.withdrawal.is_none();
+        let caller = image.nodes.get(&from.node_id).filter(|_| asks_for_lease);
+
+        let mut grants = self.grants.lock();
+        let now = Instant::now();
+        let lease_left = withdrawal.map(|withdrawal| grants.withdraw(withdrawal, lease_time(&image), now));
+        let is_confirmed = caller.is_none_or(|caller| grants.confirm(caller.node_id, caller.since, now));
+        drop(grants);
+
         let hashed = self.hash.lock();
         ConfirmReply {
-            version,
+            version: if is_confirmed { version } else { u64::MAX },
+            lease_left,
             hash: hashed.hash.clone().filter(|_| hashed.version == version),
             stamp: self.quorum.stamps().own(),
         }
@@ -209,7 +238,7 @@ impl Controller {
     /// Waits briefly until all online nodes have the metadata of `version`. Returns whether they have.
     pub(crate) async fn spread(&self, version: u64) -> bool {
         let image = self.metadata().image;
-        let call = ConfirmCall { awaited: Some(version) };
+        let call = ConfirmCall { awaited: Some(version), withdrawal: None };
         let others =
             image.nodes.keys().filter(|node| **node != self.identity().node_id && image.online_since(**node).is_some());
         let clients: Vec<_> = others.filter_map(|node| self.quorum.client(*node)).collect();
@@ -233,8 +262,13 @@ impl Controller {
     }
 }
 
+fn lease_time(image: &MetadataImage) -> Duration {
+    image.controller_config.session_timeout * 9 / 10
+}
+
 async fn ask(member: PeerClient) -> Asked {
     let at = Instant::now();
-    let reply = member.call_json(Kind::Confirm, &ConfirmCall { awaited: None }, CONFIRM_TIMEOUT).await;
+    let reply =
+        member.call_json(Kind::Confirm, &ConfirmCall { awaited: None, withdrawal: None }, CONFIRM_TIMEOUT).await;
     Asked { member: member.to, at, reply }
 }

@@ -89,7 +89,10 @@ impl Controller {
                 sleep(session_timeout).await;
                 continue;
             }
-            join_all(expired.into_iter().map(|(node, since)| self.fence(node, since, "its session has ended"))).await;
+            join_all(
+                expired.into_iter().map(|(node, since)| self.fence_after_lease(node, since, "its session has ended")),
+            )
+            .await;
             sleep(CHECK_INTERVAL).await;
         }
     }
@@ -135,9 +138,17 @@ impl Controller {
             if let Some((node, _)) =
                 suspect.take_if(|(_, since)| image.has_evidence() && since.elapsed() >= config.session_timeout)
             {
-                self.fence(node, image.nodes[&node].since, "its link to another node is cut").await;
+                self.fence_after_lease(node, image.nodes[&node].since, "its link to another node is cut").await;
             }
             sleep(config.heartbeat_interval).await;
+        }
+    }
+
+    /// Fences a node that may be running.
+    async fn fence_after_lease(&self, node_id: NodeId, since: u64, cause: &str) {
+        if self.quorum.check_leading().is_ok() {
+            self.end_lease(node_id, since).await;
+            self.fence(node_id, since, cause).await;
         }
     }
 

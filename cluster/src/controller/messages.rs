@@ -55,13 +55,27 @@ pub(super) struct ConfirmCall {
     /// A metadata version that the called node waits for, briefly.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) awaited: Option<u64>,
+    /// A node that the controller is about to fence. Programs before cluster version 8 ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) withdrawal: Option<Withdrawal>,
+}
+
+/// A node that gets no more confirmations.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Withdrawal {
+    pub(super) node: NodeId,
+    /// Its `since` in the metadata.
+    pub(super) since: u64,
 }
 
 /// The reply to `Confirm`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ConfirmReply {
-    /// The version of the node's metadata.
+    /// The version of the node's metadata. A caller that is not confirmed gets the largest number.
     pub(super) version: u64,
+    /// What is left of the lease that the call has withdrawn.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) lease_left: Option<std::time::Duration>,
     /// The hash of that version, if the node has computed it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) hash: Option<String>,

@@ -5,6 +5,7 @@
 //! |---|---|---|
 //! | `member` | each node | founding or joining a cluster, heartbeats |
 //! | `confirm`, `confirmations` | each node | its standing, its stamps, and the nodes that it cannot reach |
+//! | `grants` | each node | the leases that it gives to others |
 //! | `duties` | the controller | fencing, voters, preferred leaders, replicas of internal topics |
 //! | `members` | the controller | joins, and an operator's changes of the members |
 //! | `sessions`, `voters` | | the decisions of `duties`, without I/O |
@@ -14,6 +15,7 @@
 mod confirm;
 mod confirmations;
 mod duties;
+mod grants;
 mod member;
 mod members;
 mod messages;
@@ -34,13 +36,14 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use self::confirmations::{Confirmations, Hashed};
+use self::grants::Grants;
 pub use self::messages::MemberChange;
 use self::messages::{Heartbeat, Introduction};
 use self::sessions::NodeSessions;
 use self::suspects::Suspects;
 pub use self::suspects::WatchedTransport;
 use crate::metadata::image::{ClusterSecret, VersionedImage};
-use crate::metadata::quorum::{MetadataQuorum as _, QuorumError, RaftQuorum};
+use crate::metadata::quorum::{MetadataQuorum as _, QuorumError, QuorumProgress, RaftQuorum};
 use crate::metadata::version::Versions;
 use crate::peer::client::{CallError, PeerClient};
 use crate::peer::message::{Kind, NodeIdentity, PeerError, PeerRequest, json, parse};
@@ -93,6 +96,7 @@ pub struct Controller {
     answered_at: Mutex<Option<Instant>>,
     standing: Arc<Standing>,
     confirmations: Mutex<Confirmations>,
+    grants: Mutex<Grants>,
     hash: Mutex<Hashed>,
     /// The report of this node; `None` until its broker has started.
     own_report: watch::Sender<Option<NodeReport>>,
@@ -124,6 +128,7 @@ impl Controller {
             answered_at: Mutex::default(),
             standing: Arc::new(Standing::new()),
             confirmations: Mutex::default(),
+            grants: Mutex::new(Grants::new(Instant::now())),
             hash: Mutex::default(),
             own_report: watch::Sender::new(None),
             reports: Mutex::default(),
@@ -158,15 +163,32 @@ impl Controller {
         let stopped = |error: QuorumError| PeerError::Stopped(error.to_string());
         match request.kind {
             Kind::Hello => Ok(json(&self.introduction().await.map_err(stopped)?)),
-            Kind::Confirm => Ok(json(&self.answer_confirm(parse(&request.body)?).await)),
+            Kind::Confirm => Ok(json(&self.answer_confirm(request.from, parse(&request.body)?).await)),
             Kind::Join => Ok(json(&self.answer_join(request.from, parse(&request.body)?).await)),
-            Kind::Heartbeat | Kind::ChangeMembers if !self.quorum.is_member(request.from) => {
+            Kind::Heartbeat | Kind::ChangeMembers | Kind::Progress if !self.quorum.is_member(request.from) => {
                 Err(PeerError::UnknownStore)
             }
             Kind::Heartbeat => Ok(json(&self.take_heartbeat(request.from.node_id, &parse(&request.body)?))),
             Kind::ChangeMembers => Ok(json(&self.change_here(parse(&request.body)?).await)),
+            Kind::Progress => Ok(json(&self.progress_here())),
             _ => self.quorum.answer(request).await,
         }
+    }
+
+    /// Asks the controller how far the members have copied the metadata.
+    pub(crate) async fn progress(&self) -> Result<QuorumProgress, QuorumError> {
+        let ask = |leader| async move {
+            if leader == self.identity().node_id {
+                return self.progress_here();
+            }
+            self.quorum.pass_on(leader, Kind::Progress, &()).await
+        };
+        self.quorum.on_leader(ask).await
+    }
+
+    fn progress_here(&self) -> Result<QuorumProgress, QuorumError> {
+        self.quorum.check_leading()?;
+        Ok(QuorumProgress::new(self.identity().node_id, &self.quorum.metrics(), self.quorum.membership()))
     }
 
     /// This node, with the id of its metadata store.

@@ -6,7 +6,7 @@ use tidegate_types::{BatchBuilder, Encoding, Limits, RecordBatch, RecordSetBuild
 use super::machine::{BatchKind, StateMachine, Step};
 use crate::error::Error;
 
-/// The size of a batch, without its last record. Each request of a client fits: after a crash, its records are there or
+/// The size of a batch, without its last key. Each request of a client fits: after a crash, its records are there or
 /// not.
 const BATCH_BYTES: usize = BATCH_BYTES_MAX - (1 << 20);
 
@@ -26,11 +26,12 @@ pub(crate) fn encode<M: StateMachine>(step: &Step<M::Record>, limits: &Limits) -
         let mut set = RecordSetBuilder::with_capacity(limits, alike.clone().count(), 256);
         for record in alike {
             let (key, value) = M::encode(record);
-            set.push(step.wall, Encoding::Unknown, Some(&key), value.as_deref(), std::iter::empty())
-                .map_err(|error| Error::Internal(format!("a coordinator's record is too large: {error}")))?;
-            if kind == BatchKind::Plain && set.bytes() + BATCH_HEADER_BYTES >= BATCH_BYTES {
+            let bytes = BATCH_HEADER_BYTES + set.bytes() + value.as_ref().map_or(0, Vec::len);
+            if kind == BatchKind::Plain && !set.is_empty() && bytes >= BATCH_BYTES {
                 break;
             }
+            set.push(step.wall, Encoding::Unknown, Some(&key), value.as_deref(), std::iter::empty())
+                .map_err(|error| Error::Internal(format!("a coordinator's record is too large: {error}")))?;
         }
         let set = set.finish();
         rest = &rest[set.len()..];

@@ -42,6 +42,11 @@ pub(crate) trait StateMachine: Default + Send + Sync + 'static {
     /// The key and the value of a record. A value of `None` is a tombstone.
     fn encode(record: &Self::Record) -> (Vec<u8>, Option<Vec<u8>>);
 
+    /// About the size of a record that can be large. A step takes no more calls when it has many bytes.
+    fn large_bytes(_record: &Self::Record) -> usize {
+        0
+    }
+
     /// The kind of batch that holds a record.
     fn batch_kind(_record: &Self::Record) -> BatchKind {
         BatchKind::Plain

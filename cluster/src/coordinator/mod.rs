@@ -144,7 +144,8 @@ impl<M: StateMachine> Coordinators<M> {
         Ok(reply(self.call_local(&at, call).await))
     }
 
-    async fn call_local(&self, at: &PartitionRef, call: M::Call) -> Result<M::Reply, Error> {
+    /// As [`Coordinators::call_once`], but only if this node is the coordinator.
+    pub(crate) async fn call_local(&self, at: &PartitionRef, call: M::Call) -> Result<M::Reply, Error> {
         if self.leaders.is_stopping() || !self.leaders.is_me(self.leaders.of(at)?.node) {
             return Err(Error::LeaderUnavailable);
         }

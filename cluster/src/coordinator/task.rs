@@ -34,6 +34,8 @@ const QUEUE_MAX: usize = 20_000;
 const STEP_CALLS: usize = 1_000;
 /// After this many records, a step takes no more calls.
 const STEP_RECORDS: usize = 5_000;
+/// The same for the bytes of large records. The partition would refuse a much larger append.
+const STEP_BYTES: usize = 16 << 20;
 /// How long an append may take before the log is read again.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait before the log is read again after an error.
@@ -188,12 +190,15 @@ impl<M: StateMachine> CoordinatorTask<M> {
         }
 
         let mut answers = Vec::new();
+        let mut bytes = 0;
         let mut next = first;
         while let Some(Queued { call, waiter }) = next {
             if waiter.as_ref().is_none_or(Waiter::begin) {
+                let before = step.records.len();
                 answers.push((waiter, self.machine.answer(call, &mut step)));
+                bytes += step.records.iter().skip(before).map(M::large_bytes).sum::<usize>();
             }
-            let is_full = answers.len() >= STEP_CALLS || step.records.len() >= STEP_RECORDS;
+            let is_full = answers.len() >= STEP_CALLS || step.records.len() >= STEP_RECORDS || bytes >= STEP_BYTES;
             next = if is_full { None } else { self.next_result().or_else(|| queue.try_recv().ok()) };
         }
         // Afterwards, because calls that renew a time limit may have waited.

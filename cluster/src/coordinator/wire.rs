@@ -58,6 +58,28 @@ impl Writer {
         self.0.extend_from_slice(&text.as_bytes()[..usize::from(length.unsigned_abs())]);
     }
 
+    pub(crate) fn nullable_string(&mut self, text: Option<&str>) {
+        match text {
+            Some(text) => self.string(text),
+            None => self.i16(-1),
+        }
+    }
+
+    /// A length in four bytes, as in structures that are not flexible.
+    pub(crate) fn count(&mut self, length: usize) {
+        self.i32(i32::try_from(length).unwrap_or(i32::MAX));
+    }
+
+    pub(crate) fn bytes(&mut self, bytes: &[u8]) {
+        self.count(bytes.len());
+        self.0.extend_from_slice(bytes);
+    }
+
+    pub(crate) fn compact_bytes(&mut self, bytes: &[u8]) {
+        self.array(bytes.len());
+        self.0.extend_from_slice(bytes);
+    }
+
     pub(crate) fn compact_string(&mut self, text: Option<&str>) {
         self.unsigned(text.map_or(0, |text| text.len() + 1));
         self.0.extend_from_slice(text.unwrap_or_default().as_bytes());
@@ -137,8 +159,27 @@ impl<'a> Reader<'a> {
     }
 
     pub(crate) fn string(&mut self) -> Result<&'a str, WireError> {
-        let length = usize::try_from(self.i16()?).map_err(|_| WireError::OutOfRange)?;
-        std::str::from_utf8(self.take(length)?).map_err(|_| WireError::NotUtf8)
+        self.nullable_string()?.ok_or(WireError::OutOfRange)
+    }
+
+    pub(crate) fn nullable_string(&mut self) -> Result<Option<&'a str>, WireError> {
+        let Ok(length) = usize::try_from(self.i16()?) else { return Ok(None) };
+        std::str::from_utf8(self.take(length)?).map(Some).map_err(|_| WireError::NotUtf8)
+    }
+
+    /// Null reads as empty.
+    pub(crate) fn bytes(&mut self) -> Result<&'a [u8], WireError> {
+        let length = usize::try_from(self.i32()?).unwrap_or(0);
+        self.take(length)
+    }
+
+    pub(crate) fn compact_bytes(&mut self) -> Result<&'a [u8], WireError> {
+        let length = self.array()?;
+        self.take(length)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
     pub(crate) fn compact_string(&mut self) -> Result<Option<&'a str>, WireError> {

@@ -1,7 +1,7 @@
 //! Why the coordinator of a group refuses a call. These errors cross to other nodes.
 
 use serde::{Deserialize, Serialize};
-use tidegate_types::{Assignor, GroupId, MemberId, Offset, TopicName, TopicPartition};
+use tidegate_types::{Assignor, ErrorCode, GroupId, MemberId, Offset, TopicName, TopicPartition};
 
 /// Why a member's request was refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
@@ -30,6 +30,50 @@ pub enum MemberError {
         /// The member.
         member: MemberId,
     },
+    /// The members are Kafka clients whose assignments the coordinator cannot make. Since cluster version 8, as are the
+    /// errors below, which only Kafka's clients get.
+    #[error("the members of the group are Kafka clients that assign by their own rules")]
+    AssignedByClients,
+    /// The request has no valid member id.
+    #[error("the request names no member of the group")]
+    Unnamed,
+    /// A later member has the instance id.
+    #[error("another member has taken over the instance id")]
+    InstanceFenced,
+    /// The request has another generation than the member.
+    #[error("the member is in another generation")]
+    IllegalGeneration,
+    /// A request for offsets has another epoch than the member.
+    #[error("the member is at another epoch")]
+    StaleEpoch,
+    /// The member has to join again.
+    #[error("the group is rebalancing")]
+    Rebalancing,
+    /// The member shares no protocol with the others.
+    #[error("the members of the group have another protocol")]
+    InconsistentProtocol,
+    /// A record of the group would be too large.
+    #[error("the group has no room for this metadata")]
+    GroupFull,
+    /// The session timeout is out of range.
+    #[error("a session timeout is between 1 second and 30 minutes")]
+    InvalidSessionTimeout,
+}
+
+impl MemberError {
+    pub(super) fn code(&self) -> ErrorCode {
+        match self {
+            Self::Unknown(_) | Self::Unnamed | Self::InstanceFenced => ErrorCode::UnknownMember,
+            Self::Fenced { .. } | Self::IllegalGeneration | Self::StaleEpoch | Self::Rebalancing => {
+                ErrorCode::FencedMemberEpoch
+            }
+            Self::InconsistentAssignor { .. } | Self::AssignedByClients | Self::InconsistentProtocol => {
+                ErrorCode::InconsistentAssignor
+            }
+            Self::InstanceInUse { .. } => ErrorCode::InstanceIdInUse,
+            Self::GroupFull | Self::InvalidSessionTimeout => ErrorCode::ValidationFailed,
+        }
+    }
 }
 
 /// Why offsets were not committed. Nothing was changed.

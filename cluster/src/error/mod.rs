@@ -287,12 +287,7 @@ impl Error {
             Self::Draining => ErrorCode::Draining,
             Self::WriteTimeout | Self::WriteOutcomeUnknown => ErrorCode::WriteTimeout,
             Self::Storage(error) => error.code(),
-            Self::Member(error) | Self::Commit(CommitError::Member(error)) => match error {
-                MemberError::Unknown(_) => ErrorCode::UnknownMember,
-                MemberError::Fenced { .. } => ErrorCode::FencedMemberEpoch,
-                MemberError::InconsistentAssignor { .. } => ErrorCode::InconsistentAssignor,
-                MemberError::InstanceInUse { .. } => ErrorCode::InstanceIdInUse,
-            },
+            Self::Member(error) | Self::Commit(CommitError::Member(error)) => error.code(),
             Self::Commit(CommitError::GroupNotFound(_)) => ErrorCode::GroupNotFound,
             Self::Commit(CommitError::GroupNotEmpty { .. } | CommitError::TopicInUse(_)) => ErrorCode::GroupNotEmpty,
             Self::Commit(CommitError::OffsetChanged { .. }) => ErrorCode::OffsetChanged,

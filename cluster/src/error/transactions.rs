@@ -55,6 +55,12 @@ pub enum TransactionError {
     /// The result depends on an open transaction.
     #[error("the result depends on another transaction, which is still open")]
     Conflict,
+    /// One of Kafka's clients has no open transaction, or has not added the partition to it.
+    #[error("the producer has no open transaction for this request")]
+    NotOpen,
+    /// The end of a transaction may be a late copy of an earlier end, because it has come on an old connection.
+    #[error("the end of a transaction has come on a connection that is older than the transaction")]
+    OldConnection,
     /// A step is neither the next one nor a copy of the last one, or a commit counts other steps.
     #[error(
         "the next step of the transaction is {expected}, not {received}; only an unchanged last step can be repeated"
@@ -78,10 +84,10 @@ pub enum TransactionError {
 impl TransactionError {
     pub(super) const fn code(self) -> ErrorCode {
         match self {
-            Self::NotFound => ErrorCode::TransactionNotFound,
+            Self::NotFound | Self::NotOpen => ErrorCode::TransactionNotFound,
             Self::Aborted(_) => ErrorCode::TransactionAborted,
             Self::Committed => ErrorCode::TransactionCommitted,
-            Self::Conflict => ErrorCode::TransactionConflict,
+            Self::Conflict | Self::OldConnection => ErrorCode::TransactionConflict,
             Self::OutOfTurn { .. } => ErrorCode::SequenceGap,
             Self::ConditionFailed { .. } => ErrorCode::OffsetMismatch,
         }

@@ -59,6 +59,7 @@ impl OwnPartitions {
             PartitionCall::EndTransaction { of, marker, visible_at } => {
                 reply(self.end_transaction(&of, marker, visible_at).await)
             }
+            PartitionCall::Seal { of, producer } => reply(async { self.get(&of)?.seal(producer).await }.await),
             PartitionCall::Append { of, appends, .. } => reply(self.append(&of, &appends, batches, wait).await),
             PartitionCall::Lookup { of, stamps } => reply(async { self.get(&of)?.find_duplicate(stamps).await }.await),
             PartitionCall::FindKey { of, partitions, partition_count, ids } => {

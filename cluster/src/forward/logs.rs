@@ -106,6 +106,14 @@ impl Logs {
             return Ok(log);
         }
 
+        if !self.confirm_metadata().await {
+            return Err(Error::LeaderUnavailable);
+        }
+        Box::pin(self.open(std::slice::from_ref(log.id()))).await.pop().unwrap_or(Err(Error::LeaderUnavailable))
+    }
+
+    /// Makes sure that this node's metadata is current. Returns false if the controller does not answer in time.
+    pub(crate) async fn confirm_metadata(&self) -> bool {
         let has_barriers = self.leaders.metadata.borrow().image.has_evidence();
         let barrier = async {
             if has_barriers {
@@ -114,10 +122,7 @@ impl Logs {
             // An older controller knows only commands. This one changes nothing.
             self.quorum.propose(Command::AlterInSync { changes: Vec::new() }).await.is_ok()
         };
-        if timeout(CONFIRM_TIMEOUT, barrier).await != Ok(true) {
-            return Err(Error::LeaderUnavailable);
-        }
-        Box::pin(self.open(std::slice::from_ref(log.id()))).await.pop().unwrap_or(Err(Error::LeaderUnavailable))
+        self.leaders.is_alone() || timeout(CONFIRM_TIMEOUT, barrier).await == Ok(true)
     }
 
     async fn describe_once(&self, wanted: Vec<TopicPartition>, states: &mut LogStates) {

@@ -12,7 +12,7 @@ use bytes::{BufMut as _, Bytes, BytesMut};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tidegate_storage::Isolation;
-use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
+use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, TopicId, TopicName, TopicPartition};
 
 use super::remote_error::RemoteError;
 use crate::append::{Acks, BatchStamps, Marker};
@@ -94,6 +94,9 @@ pub(crate) enum PartitionCall {
     Tail { of: PartitionRef, count: u64, end: Offset },
     /// Ends a transaction, and returns the receipt of the marker. Since cluster version 7.
     EndTransaction { of: PartitionRef, marker: Marker, visible_at: Option<Offset> },
+    /// Revokes the passes of a producer, and returns the first offset of its open transaction, or `null`. Since cluster
+    /// version 8.
+    Seal { of: PartitionRef, producer: ProducerEpoch },
     /// Returns the offset and the timestamp of a record below `end`, or `null`.
     Search { of: PartitionRef, search: Search, end: Offset },
     /// Queues appends in their order, and returns the receipt or the error of each. Their batches follow the JSON.
@@ -213,6 +216,7 @@ mod tests {
                 r#"{{"append":{{{of},"appends":[{{"acks":"all","batches":1,"are_copies":false,"known_partitions":3}}]}}}}"#
             ),
             format!(r#"{{"find_key":{{{of},"partitions":[2,4],"partition_count":6,"ids":[1]}}}}"#),
+            format!(r#"{{"seal":{{{of},"producer":{{"id":1,"epoch":2}}}}}}"#),
             format!(r#"{{"trim":{{{of},"before":5}}}}"#),
             format!(r#"{{"read":{{{of},"generation":[3,0],"from":5,"to":7,"max_bytes":1,"markers_end":9}}}}"#),
             format!(r#"{{"tail":{{{of},"count":2,"end":7}}}}"#),

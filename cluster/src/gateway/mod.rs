@@ -14,10 +14,10 @@ mod transactions;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidegate_types::{PartitionIndex, Timestamp, TopicName};
+use tidegate_types::{NodeId, PartitionIndex, Timestamp, TopicName};
 
 pub use self::cluster::move_plan::{MoveGoal, ProposedMove};
-pub use self::cluster::nodes::QuorumDescription;
+pub use self::cluster::nodes::{DataDirectory, QuorumDescription};
 pub use self::cluster::replicas::{
     ElectionOutcome, NewMove, PartitionElection, PartitionName, ReassignmentDescription,
 };
@@ -34,6 +34,7 @@ pub use self::groups::transactional::GroupProgress;
 pub use self::groups::{GroupPoll, GroupStart};
 pub use self::produce::Produce;
 pub use self::produce::error::{PartialWrite, ProduceError};
+pub use self::produce::in_order::{QueuedBatch, SentBatch, WritableTopic};
 pub use self::produce::options::{KeyRouting, ProduceOptions};
 pub use self::produce::pending::{PendingProduce, RetryBy};
 pub use self::produce::producers::BoundName;
@@ -41,6 +42,9 @@ pub use self::produce::request_identity::RequestIdentity;
 pub use self::produce::response::{PartitionResult, ProduceResponse, RecordPlacement};
 pub use self::produce::topic_rules::{NewRecord, RecordError, RecordErrors, RecordField, RecordRule};
 pub use self::read::fetch::FetchRequest;
+pub use self::read::leader::{EpochOffset, LeaderError, LedPartition};
+pub use self::read::partition_read::{PartitionRead, ReadContent, ReadEnds, ReadPosition};
+pub use self::read::read_set::{ReadAnswer, ReadSet, TopicKey, TopicRef};
 pub use self::security::accounts::{NewToken, ReusableTicket};
 pub use self::security::usage::Usage;
 pub use self::stats::overview::{GroupOverview, NodeOverview, TopicOverview};
@@ -103,6 +107,11 @@ impl Gateway {
     fn topic_for(&self, operation: Operation, name: &str) -> Result<Arc<Topic>, Error> {
         self.authorize(operation, Resource::topic(name))?;
         self.broker.topic(name)
+    }
+
+    /// The id of this node.
+    pub fn node_id(&self) -> NodeId {
+        self.broker.config().node_id
     }
 
     /// The wall clock's time.
@@ -212,7 +221,7 @@ impl Gateway {
         if !topic.is_internal() || *self.caller() == Principal::NODE {
             return Ok(());
         }
-        let detail = "names that begin with '__' belong to the product itself".to_owned();
+        let detail = format!("the name '{topic}' is reserved for an internal topic");
         Err(Error::Invalid(vec![Violation { pointer: "/name".to_owned(), code: "reserved-name", detail }]))
     }
 }

@@ -8,6 +8,7 @@ use tidegate_types::{GroupId, LeaderEpoch, MemberId, Offset, Timestamp, TopicId,
 
 use super::all_groups::{GroupCoordinator, Step};
 use super::assignor::Assignment;
+use super::barrier::Phase;
 use super::cursor::CursorPosition;
 use super::log_record::GroupRecord;
 use super::member_state::Position;
@@ -74,6 +75,9 @@ pub struct MemberDescription {
     pub revoking: Vec<TopicPartition>,
     /// Whether it has left, and its share of the partitions is kept for it.
     pub is_held: bool,
+    /// The assignor in use, if the member is a Kafka client. Since cluster version 8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub chosen_assignor: Option<String>,
 }
 
 /// An offset to commit.
@@ -92,13 +96,14 @@ pub struct OffsetCommit {
 }
 
 impl Group {
-    fn state(&self) -> GroupState {
+    pub(super) fn state(&self) -> GroupState {
         let is_settled = |member| {
             !self.has_news(member) && self.ownerships.get(member).is_some_and(|owned| owned.revoking.is_empty())
         };
-        match &self.subscriptions {
-            members if members.is_empty() => GroupState::Empty,
-            members if members.keys().all(is_settled) => GroupState::Stable,
+        match self.barrier.as_ref().map(|barrier| barrier.phase) {
+            _ if self.member_count() == 0 => GroupState::Empty,
+            Some(Phase::Stable) => GroupState::Stable,
+            None if self.subscriptions.keys().all(is_settled) => GroupState::Stable,
             _ => GroupState::Reconciling,
         }
     }
@@ -110,7 +115,7 @@ impl Group {
         commits: &[(TopicId, OffsetCommit)],
     ) -> Result<(), CommitError> {
         let Some((member, presented)) = member else {
-            let members = self.subscriptions.len();
+            let members = self.member_count();
             return if members == 0 { Ok(()) } else { Err(CommitError::GroupNotEmpty { members }) };
         };
         self.check(member, *presented)?;
@@ -142,22 +147,25 @@ impl GroupCoordinator {
         offsets
     }
 
+    pub(super) fn partition_names(&self, assignment: &Assignment) -> Vec<TopicPartition> {
+        let name = |(topic, partition)| Some(TopicPartition { topic: self.name(topic)?.clone(), partition });
+        partitions(assignment).filter_map(name).collect()
+    }
+
     /// Describes a group, if it exists.
     pub(crate) fn describe(&self, id: &GroupId) -> Option<GroupDescription> {
         let group = self.groups.get(id)?;
-        let named = |assignment: &Assignment| -> Vec<TopicPartition> {
-            let name = |(topic, partition)| Some(TopicPartition { topic: self.name(topic)?.clone(), partition });
-            partitions(assignment).filter_map(name).collect()
-        };
+        let assignor = group.assignor().name();
         let members = group.subscriptions.iter().map(|(member, subscription)| {
             let owned = group.ownerships.get(member).cloned().unwrap_or_default();
             MemberDescription {
                 member: member.clone(),
                 epoch: owned.epoch.max(0),
                 subscription: subscription.clone(),
-                assignment: named(&owned.assigned),
-                revoking: named(&owned.revoking),
+                assignment: self.partition_names(&owned.assigned),
+                revoking: self.partition_names(&owned.revoking),
                 is_held: owned.is_held(),
+                chosen_assignor: (!subscription.protocol.is_http()).then(|| assignor.to_owned()),
             }
         });
         let offsets = group.offsets.iter().map(|((topic, partition), offset)| {
@@ -166,7 +174,7 @@ impl GroupCoordinator {
         Some(GroupDescription {
             summary: summary(id, group),
             epoch: group.epoch.unwrap_or(0),
-            members: members.collect(),
+            members: members.chain(group.barrier.iter().flat_map(|barrier| self.describe_barrier(barrier))).collect(),
             offsets: offsets.collect(),
         })
     }
@@ -242,10 +250,8 @@ impl GroupCoordinator {
         let retention = i64::try_from(self.image.offsets_retention().as_millis()).unwrap_or(i64::MAX);
         let latest = step.wall.millis().saturating_sub(retention);
         // The last member that left has changed its group.
-        let old = self
-            .groups
-            .iter()
-            .filter(|(_, group)| group.subscriptions.is_empty() && group.changed_at.millis() <= latest);
+        let old =
+            self.groups.iter().filter(|(_, group)| group.member_count() == 0 && group.changed_at.millis() <= latest);
         let old: Vec<_> = old.map(|(id, _)| id.clone()).collect();
         for group in old {
             if self.delete_group(step, &group).is_ok() {
@@ -274,7 +280,7 @@ impl GroupCoordinator {
     /// [`CommitError::GroupNotFound`], [`CommitError::TopicInUse`], [`TransactionError::Conflict`].
     pub(crate) fn delete_offsets(&mut self, step: &mut Step, id: &GroupId, topic: &TopicName) -> Result<(), Error> {
         let Some(group) = self.groups.get(id) else { return Err(CommitError::GroupNotFound(id.clone()).into()) };
-        if self.image.topic(topic.as_str()).is_some_and(|topic| group.topics_in_use().contains(&topic.id)) {
+        if self.image.topic(topic.as_str()).is_some_and(|topic| group.topics_in_use(&self.image).contains(&topic.id)) {
             return Err(CommitError::TopicInUse(topic.clone()).into());
         }
         if group.has_pending_in(topic) {
@@ -300,8 +306,8 @@ impl GroupCoordinator {
     /// [`CommitError::GroupNotFound`], [`CommitError::GroupNotEmpty`], [`TransactionError::Conflict`].
     pub(crate) fn delete_group(&mut self, step: &mut Step, id: &GroupId) -> Result<(), Error> {
         let Some(group) = self.groups.get(id) else { return Err(CommitError::GroupNotFound(id.clone()).into()) };
-        if !group.subscriptions.is_empty() {
-            return Err(CommitError::GroupNotEmpty { members: group.subscriptions.len() }.into());
+        if group.member_count() > 0 {
+            return Err(CommitError::GroupNotEmpty { members: group.member_count() }.into());
         }
         if !group.pending.is_empty() {
             return Err(TransactionError::Conflict.into());
@@ -310,6 +316,9 @@ impl GroupCoordinator {
         self.change(id, step, |change| {
             for topic in change.group.topics_with_offsets() {
                 change.delete_offsets(&topic, |_| true);
+            }
+            if change.group.barrier.is_some() {
+                change.emit(GroupRecord::Barrier(None));
             }
             change.emit(GroupRecord::TargetEpoch { value: None, awaited: BTreeMap::new() });
             change.emit(GroupRecord::Epoch { value: None, owner: None });
@@ -322,7 +331,7 @@ fn summary(id: &GroupId, group: &Group) -> GroupSummary {
     GroupSummary {
         group: id.clone(),
         state: group.state(),
-        members: group.subscriptions.len(),
+        members: group.member_count(),
         owner: group.principal.clone(),
         bytes: group.bytes(),
     }

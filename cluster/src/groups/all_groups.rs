@@ -9,6 +9,7 @@ use tidegate_types::{GroupId, MemberId, Timestamp, TopicId, TopicName};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::barrier::{Waiting, millis};
 use super::cursor::CursorPosition;
 use super::holdings::Holdings;
 use super::log_record::{GroupRecord, LogEntry};
@@ -35,15 +36,18 @@ pub(crate) struct GroupCoordinator {
     next_check: Option<Instant>,
     /// When to look for groups that are no longer used.
     next_cleaning: Option<Instant>,
+    /// No time limit of a barrier ends before this time.
+    pub(super) next_barrier_check: Option<Instant>,
+    pub(super) waiting: Waiting,
 }
 
 /// How often sessions are checked at most. A node may have many thousands.
-const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How often to look for groups that are no longer used.
 const CLEANING_INTERVAL: Duration = Duration::from_mins(1);
 
 /// If a check is this late, the node was suspended or could not write, and members could not call.
-const STALL: Duration = Duration::from_secs(5);
+pub(super) const STALL: Duration = Duration::from_secs(5);
 
 /// The time limit of a member, and the way to wake its waiting request.
 #[derive(Debug)]
@@ -51,6 +55,8 @@ struct MemberSession {
     deadline: Instant,
     /// When to write that the member is idle, unless it gets records before.
     idle_at: Option<Instant>,
+    /// The state that a Kafka client has to leave, and when its rebalance timeout ends.
+    rebalance: Option<(MemberEpoch, Instant)>,
     /// The number of the member's last call.
     call: u64,
     /// Whether the member comes from the log, and this coordinator has not heard of it since.
@@ -64,7 +70,8 @@ struct MemberSession {
 impl MemberSession {
     fn begin(now: Instant, subscription: &GroupSubscription) -> Self {
         let (news, seen) = watch::channel(());
-        Self { deadline: now + session_timeout(subscription), idle_at: None, call: 0, is_inherited: false, news, seen }
+        let deadline = now + session_timeout(subscription);
+        Self { deadline, idle_at: None, rebalance: None, call: 0, is_inherited: false, news, seen }
     }
 }
 
@@ -81,6 +88,7 @@ impl GroupCoordinator {
         self.groups.retain(|_, group| !group.is_deleted());
         self.groups.values().for_each(|group| self.holdings.add(group.principal.as_ref(), group.bytes()));
         self.next_cleaning = Some(step.now);
+        self.begin_barriers(step);
         self.begin_sessions(step.now);
         self.refresh(image, step);
     }
@@ -129,6 +137,7 @@ impl GroupCoordinator {
     /// Removes the members that were silent for too long, and the groups and offsets that were not used for too long.
     pub(crate) fn expire(&mut self, step: &mut Step) {
         self.expire_members(step);
+        self.expire_barriers(step);
         if self.next_cleaning.is_some_and(|at| at <= step.now) {
             self.expire_groups(step);
             self.next_cleaning = Some(step.now + CLEANING_INTERVAL);
@@ -140,6 +149,7 @@ impl GroupCoordinator {
         if step.now - check > STALL {
             for ((group, member), session) in &mut self.sessions {
                 let subscription = self.groups.get(group).and_then(|group| group.subscriptions.get(member));
+                session.rebalance = None;
                 session.deadline =
                     session.deadline.max(step.now + subscription.map_or(Duration::ZERO, session_timeout));
             }
@@ -160,10 +170,10 @@ impl GroupCoordinator {
 
     /// When [`GroupCoordinator::expire`] has to be called next.
     pub(crate) fn next_check(&self) -> Option<Instant> {
-        self.next_check.into_iter().chain(self.next_cleaning).min()
+        self.next_check.into_iter().chain(self.next_barrier_check).chain(self.next_cleaning).min()
     }
 
-    /// Adds a member, or changes the subscription of a member that presents its state. In partitions without an offset,
+    /// Adds a member, or changes the subscription of a member that presents its state. In topics that are new to it,
     /// the group begins at `starts`. These offsets are stored, so that nothing is skipped until the first poll.
     ///
     /// # Errors
@@ -179,6 +189,13 @@ impl GroupCoordinator {
         if presented.is_none() && self.groups.get(group).is_some_and(|group| group.has_joined(member, subscription)) {
             return self.member_state(step.now, group, member, Vec::new());
         }
+
+        // Kafka's members have no offset before their first commit. A start could lie after the records that they read.
+        let in_use = self.groups.get(group).map(|group| group.topics_in_use(&self.image)).unwrap_or_default();
+        if presented.is_none() {
+            self.end_barrier(step, group)?;
+        }
+
         let image = Arc::clone(&self.image);
         let wall = step.wall;
         self.change(group, step, |change| {
@@ -186,7 +203,7 @@ impl GroupCoordinator {
                 Some(presented) => change.resubscribe(member, presented, subscription.clone(), &image)?,
                 None => change.join(member, subscription.clone(), &image)?,
             }
-            for (start, topic) in starts {
+            for (start, topic) in starts.iter().filter(|(start, _)| !in_use.contains(&start.topic)) {
                 change.begin_at(topic, *start, wall);
             }
             change.follow_members(&image, wall);
@@ -296,6 +313,25 @@ impl GroupCoordinator {
         self.note_timeout(step, group, member, timeout);
     }
 
+    /// Begins or renews the session of a Kafka client. If it `must_act`, it has its rebalance timeout for that.
+    pub(super) fn renew(&mut self, now: Instant, id: &GroupId, member: &MemberId, must_act: bool) {
+        let Some(group) = self.groups.get(id) else { return };
+        let Some((subscription, owned)) = group.subscriptions.get(member).zip(group.ownerships.get(member)) else {
+            return;
+        };
+        let session = self.sessions.entry((id.clone(), member.clone()));
+        let session = session.or_insert_with(|| MemberSession::begin(now, subscription));
+
+        let state = MemberEpoch { epoch: owned.epoch, revocation: owned.revocation };
+        let running = session.rebalance.filter(|(since, _)| *since == state);
+        session.rebalance =
+            must_act.then(|| running.unwrap_or((state, now + millis(subscription.rebalance_timeout_ms))));
+
+        let silent_at = now + session_timeout(subscription);
+        session.deadline = session.rebalance.map_or(silent_at, |(_, end)| end.min(silent_at));
+        self.next_check = Some(self.next_check.map_or(session.deadline, |at| at.min(session.deadline)));
+    }
+
     /// Ends a member, but keeps its share of the partitions for its session timeout. Returns whether it was there.
     pub(crate) fn hold(&mut self, step: &mut Step, group: &GroupId, member: &MemberId) -> bool {
         let is_known = self.groups.contains_key(group) && self.change(group, step, |change| change.hold(member));
@@ -329,10 +365,14 @@ impl GroupCoordinator {
         }
         let image = Arc::clone(&self.image);
         let wall = step.wall;
-        self.change(group, step, |change| {
+        let has_left = self.change(group, step, |change| {
             change.await_topics_of(member, &image, wall);
             change.leave(member, &image)
-        })
+        });
+        if has_left {
+            self.return_to_barrier(step, group);
+        }
+        has_left || self.leave_barrier(step, group, member)
     }
 
     /// Changes a group, and wakes the members that have news of it.
@@ -372,7 +412,7 @@ impl GroupCoordinator {
     /// Wakes the members that have a partition to give up, or can get one.
     pub(super) fn wake_members(&self, id: &GroupId) {
         let Some(group) = self.groups.get(id) else { return };
-        for member in group.subscriptions.keys().filter(|member| group.has_news(member)) {
+        for member in group.subscriptions.keys().filter(|member| group.is_http(member) && group.has_news(member)) {
             if let Some(session) = self.sessions.get(&(id.clone(), member.clone())) {
                 session.news.send_replace(());
             }
@@ -413,10 +453,6 @@ fn session_timeout(subscription: &GroupSubscription) -> Duration {
     millis(subscription.session_timeout_ms)
 }
 
-fn millis(millis: i32) -> Duration {
-    Duration::from_millis(u64::try_from(millis).unwrap_or(0))
-}
-
 /// A member is idle if it has got no records for this long after a call. So the polls of a busy member cause no further
 /// writes.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
@@ -426,7 +462,8 @@ const IDLE_AFTER: Duration = Duration::from_secs(2);
 impl GroupCoordinator {
     /// Whether the log allows that the member is processing the records of a poll.
     fn may_be_processing(&self, group: &GroupId, member: &MemberId) -> bool {
-        let ownership = self.groups.get(group).and_then(|group| group.ownerships.get(member));
+        let group = self.groups.get(group).filter(|group| group.is_http(member));
+        let ownership = group.and_then(|group| group.ownerships.get(member));
         ownership.is_some_and(|ownership| !ownership.is_idle && !ownership.is_held())
     }
 

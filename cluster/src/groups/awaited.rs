@@ -23,9 +23,11 @@ impl AwaitedTopic {
 }
 
 impl GroupChange<'_> {
-    /// Awaits the topics that a leaving member would have got later.
+    /// Awaits the topics that a leaving HTTP member would have got later.
     pub(super) fn await_topics_of(&mut self, member: &MemberId, image: &MetadataImage, wall: Timestamp) {
-        let Some(subscription) = self.group.subscriptions.get(member) else { return };
+        let Some(subscription) = self.group.subscriptions.get(member).filter(|it| it.protocol.is_http()) else {
+            return;
+        };
         let missing = subscription.topics.iter().filter(|name| image.topic(name.as_str()).is_none());
         let pattern = subscription.topic_regex.clone().map(AwaitedTopic::Pattern);
         self.await_topics(missing.cloned().map(AwaitedTopic::Name).chain(pattern).collect(), image, wall);

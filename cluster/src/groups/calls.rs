@@ -4,11 +4,13 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tidegate_types::{GroupId, MemberId, PartitionIndex, ProducerEpoch, TopicId, TopicName, TopicPartition};
+use tidegate_types::{GroupId, MemberId, Offset, PartitionIndex, ProducerEpoch, TopicId, TopicName, TopicPartition};
 
 use super::admin::{GroupDescription, GroupSummary, OffsetCommit};
 use super::all_groups::{GroupCoordinator, Step};
 use super::cursor::CursorPosition;
+use super::kafka_calls::{KafkaCall, KafkaGroup, KafkaReply};
+use super::kafka_offsets::{FetchedOffset, OffsetsCall};
 use super::member_state::{MemberState, MemberTimeout, Position};
 use super::membership::MemberEpoch;
 use super::offsets_by_topic::OffsetsByTopic;
@@ -17,7 +19,8 @@ use super::state::GroupSubscription;
 use super::transactions::TransactionalOffsets;
 use crate::append::Marker;
 use crate::error::{Error, MemberError};
-use crate::forward::LogStates;
+use crate::forward::{LogStates, PartitionRef};
+use crate::passes::TransactionPass;
 use crate::security::principal::Principal;
 
 /// A call to the coordinator of one partition of `__consumer_offsets`.
@@ -86,6 +89,10 @@ pub(crate) enum GroupCall {
     EndTransaction {
         marker: Marker,
     },
+    /// Revokes the passes of a producer. Since cluster version 8.
+    Seal {
+        producer: ProducerEpoch,
+    },
     Describe {
         group: GroupId,
     },
@@ -102,6 +109,19 @@ pub(crate) enum GroupCall {
     Offsets,
     /// The same in fewer bytes.
     OffsetsByTopic,
+    #[serde(skip)]
+    Kafka {
+        group: GroupId,
+        call: Box<KafkaCall>,
+        caller: Option<Principal>,
+    },
+    #[serde(skip)]
+    ListForKafka,
+    #[serde(skip)]
+    KafkaOffsets {
+        group: GroupId,
+        call: OffsetsCall,
+    },
 }
 
 /// The state that a member presents, and the positions that it acknowledges.
@@ -124,11 +144,24 @@ pub(crate) enum GroupReply {
     Left(bool),
     /// Whether this marker has ended a transaction. If not, nothing proves that the coordinator still leads.
     TransactionEnded(bool),
+    /// The first offset of the producer's open transaction.
+    Sealed(Option<Offset>),
     Described(Option<GroupDescription>),
     Listed(Vec<GroupSummary>),
     Offsets(Vec<(GroupId, TopicPartition, CursorPosition)>),
     OffsetsByTopic(OffsetsByTopic),
     Done,
+    #[serde(skip)]
+    Kafka(KafkaReply),
+    #[serde(skip)]
+    ListedForKafka(Vec<KafkaGroup>),
+    #[serde(skip)]
+    Pass(TransactionPass),
+    #[serde(skip)]
+    Fetched(Vec<(TopicPartition, FetchedOffset)>),
+    /// The partitions whose offsets were not deleted.
+    #[serde(skip)]
+    InUse(Vec<PartitionRef>),
 }
 
 impl GroupCoordinator {
@@ -181,15 +214,32 @@ impl GroupCoordinator {
                 self.write_offsets(step, &group, producer, number, &offsets).map(|()| GroupReply::Done)?
             }
             GroupCall::EndTransaction { marker } => GroupReply::TransactionEnded(self.end_transaction(step, marker)),
+            GroupCall::Seal { producer } => GroupReply::Sealed(self.producers.seal(producer)?),
+            GroupCall::KafkaOffsets { group, call } => self.decide_offsets(step, &group, call)?,
             GroupCall::Describe { group } => GroupReply::Described(self.describe(&group)),
             GroupCall::Delete { group } => self.delete_group(step, &group).map(|()| GroupReply::Done)?,
             GroupCall::DeleteOffsets { group, topic } => {
                 self.delete_offsets(step, &group, &topic).map(|()| GroupReply::Done)?
             }
+            GroupCall::Kafka { group, call, caller } => {
+                GroupReply::Kafka(self.decide_kafka(step, &group, *call, caller)?)
+            }
+            GroupCall::ListForKafka => GroupReply::ListedForKafka(self.list_for_kafka()),
             GroupCall::List => GroupReply::Listed(self.list()),
             GroupCall::Offsets => GroupReply::Offsets(self.offsets().into_list()),
             GroupCall::OffsetsByTopic => GroupReply::OffsetsByTopic(self.offsets()),
         })
+    }
+
+    fn decide_offsets(&mut self, step: &mut Step, group: &GroupId, call: OffsetsCall) -> Result<GroupReply, Error> {
+        match call {
+            OffsetsCall::Pass(client) => Ok(GroupReply::Pass(self.producers.pass(&client))),
+            OffsetsCall::Commit(commit) => self.commit_for_kafka(step, group, commit).map(|()| GroupReply::Done),
+            OffsetsCall::Fetch { member, partitions } => {
+                self.fetch_for_kafka(group, &member, partitions).map(GroupReply::Fetched)
+            }
+            OffsetsCall::Delete(partitions) => self.delete_for_kafka(step, group, partitions).map(GroupReply::InUse),
+        }
     }
 
     fn progress(

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::all_groups::{GroupCoordinator, Step};
 use super::calls::{GroupCall, GroupReply};
-use super::log_record::{self, LogEntry};
+use super::log_record::{self, GroupRecord, LogEntry};
 use super::producers::Producers;
 use crate::coordinator::wire::WireError;
 use crate::coordinator::{Answer, BatchKind, InternalTopic, StateMachine};
@@ -38,6 +38,18 @@ impl StateMachine for GroupCoordinator {
             LogEntry::Plain(group, record) => log_record::encode(group, record),
             LogEntry::Pending { number, group, record, .. } => log_record::encode_in_step(group, record, *number),
             LogEntry::Marker { .. } => (Vec::new(), None),
+        }
+    }
+
+    fn large_bytes(entry: &LogEntry) -> usize {
+        match entry {
+            LogEntry::Plain(_, GroupRecord::Barrier(Some(generation))) => generation.bytes(),
+            LogEntry::Plain(_, GroupRecord::Subscription { value: Some(subscription), .. }) => subscription.bytes(),
+            LogEntry::Plain(_, GroupRecord::Offset { value: Some(offset), .. })
+            | LogEntry::Pending { record: GroupRecord::Offset { value: Some(offset), .. }, .. } => {
+                offset.metadata.len()
+            }
+            _ => 0,
         }
     }
 
@@ -107,6 +119,12 @@ impl StateMachine for GroupCoordinator {
             return Ok(Answer::After { change, at_most: *wait, reply: GroupReply::Done });
         }
         self.decide(step, call).map(Answer::Now)
+    }
+
+    /// The only effects are the replies to requests that wait at a barrier. They need no task.
+    fn take_effects(&mut self) -> Vec<Self::Effect> {
+        self.waiting.send();
+        Vec::new()
     }
 
     fn is_repeatable(call: &GroupCall) -> bool {

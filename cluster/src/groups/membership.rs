@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use tidegate_types::{Assignor, MemberId, TopicId, TopicName};
 
 use super::assignor::{Assignment, MemberInput, TopicInput, assign};
+use super::kafka_calls::MemberProtocol;
 use super::log_record::GroupRecord;
 use super::state::{Group, GroupSubscription, Ownership, has, partitions};
 use crate::error::MemberError;
@@ -29,6 +30,13 @@ pub(crate) struct MemberEpoch {
 }
 
 impl Group {
+    /// The assignor of the HTTP members, or else the one that most members of KIP-848 have.
+    pub(super) fn assignor(&self) -> Assignor {
+        let of = |protocol| self.subscriptions.values().filter(move |it| it.protocol == protocol).map(|it| it.assignor);
+        let votes = |assignor: &Assignor| of(MemberProtocol::Consumer).filter(|named| named == assignor).count();
+        of(MemberProtocol::Http).next().or_else(|| Assignor::ALL.into_iter().max_by_key(votes)).unwrap_or_default()
+    }
+
     pub(super) fn check(&self, member: &MemberId, presented: MemberEpoch) -> Result<(), MemberError> {
         let ownership = self.ownerships.get(member).filter(|ownership| !ownership.is_held());
         let Some(ownership) = ownership else { return Err(MemberError::Unknown(member.clone())) };
@@ -64,11 +72,13 @@ impl GroupChange<'_> {
         image: &MetadataImage,
     ) -> Result<(), MemberError> {
         self.succeed(member, &subscription)?;
+        // A Kafka client that comes back begins no new epoch, because classic members would have to join again.
+        let is_forced = subscription.protocol.is_http() || self.group.is_http(member);
         if self.group.ownerships.contains_key(member) {
             self.emit(GroupRecord::Ownership { member: member.clone(), value: Some(Ownership::default()) });
         }
         self.emit(GroupRecord::Subscription { member: member.clone(), value: Some(subscription) });
-        self.retarget(image, true);
+        self.retarget(image, is_forced);
         self.reconcile(member, None);
         Ok(())
     }
@@ -85,12 +95,22 @@ impl GroupChange<'_> {
         image: &MetadataImage,
     ) -> Result<(), MemberError> {
         self.group.check(member, presented)?;
+        self.subscribe(member, subscription, image)?;
+        self.reconcile(member, Some(presented));
+        Ok(())
+    }
+
+    pub(super) fn subscribe(
+        &mut self,
+        member: &MemberId,
+        subscription: GroupSubscription,
+        image: &MetadataImage,
+    ) -> Result<(), MemberError> {
         self.succeed(member, &subscription)?;
         if self.group.subscriptions.get(member) != Some(&subscription) {
             self.emit(GroupRecord::Subscription { member: member.clone(), value: Some(subscription) });
             self.retarget(image, false);
         }
-        self.reconcile(member, Some(presented));
         Ok(())
     }
 
@@ -130,7 +150,7 @@ impl GroupChange<'_> {
     /// [`MemberError::InconsistentAssignor`].
     pub(crate) fn take_over(&mut self, member: &MemberId, subscription: &GroupSubscription) -> Result<(), MemberError> {
         let holder = self.instance(member, subscription).cloned();
-        self.check_assignor([Some(member), holder.as_ref()], subscription.assignor)?;
+        self.check_assignor([Some(member), holder.as_ref()], subscription)?;
         if let Some(holder) = holder {
             self.hold(&holder);
         }
@@ -139,21 +159,23 @@ impl GroupChange<'_> {
 
     /// Another member with the same instance id.
     fn instance(&self, member: &MemberId, subscription: &GroupSubscription) -> Option<&MemberId> {
-        let id = subscription.instance_id.as_ref()?;
-        let mut others = self.group.subscriptions.iter().filter(|(other, _)| *other != member);
-        others.find(|(_, other)| other.instance_id.as_ref() == Some(id)).map(|(other, _)| other)
+        self.group.holder(subscription.instance_id.as_ref()?).filter(|holder| *holder != member)
     }
 
     /// Replaces the member that has left with the same instance id: the new one gets its share, so nobody else's
     /// partitions change.
     fn succeed(&mut self, member: &MemberId, subscription: &GroupSubscription) -> Result<(), MemberError> {
         let before = self.instance(member, subscription).cloned();
-        if let Some(member) =
-            before.as_ref().filter(|before| !self.group.ownerships.get(*before).is_some_and(Ownership::is_held))
+        // In the classic protocol a static member does not say that it leaves, so the later instance wins.
+        let is_classic = |subscription: &GroupSubscription| subscription.protocol == MemberProtocol::Classic;
+        if let Some(member) = &before
+            && !self.group.ownerships.get(member).is_some_and(Ownership::is_held)
+            && !is_classic(subscription)
+            && !self.group.subscriptions.get(member).is_some_and(is_classic)
         {
             return Err(MemberError::InstanceInUse { member: member.clone() });
         }
-        self.check_assignor([Some(member), before.as_ref()], subscription.assignor)?;
+        self.check_assignor([Some(member), before.as_ref()], subscription)?;
         let Some(before) = before else { return Ok(()) };
         let share = self.group.targets.get(&before).cloned();
         self.remove(&before);
@@ -163,6 +185,13 @@ impl GroupChange<'_> {
         Ok(())
     }
 
+    /// Removes all members without a new epoch, because a barrier has them.
+    pub(super) fn remove_all(&mut self) {
+        for member in self.group.subscriptions.keys().cloned().collect::<Vec<_>>() {
+            self.remove(&member);
+        }
+    }
+
     fn remove(&mut self, member: &MemberId) {
         let member = || member.clone();
         self.emit(GroupRecord::Ownership { member: member(), value: None });
@@ -170,11 +199,12 @@ impl GroupChange<'_> {
         self.emit(GroupRecord::Subscription { member: member(), value: None });
     }
 
-    /// Checks that all members have the same assignor, except for those that are replaced.
-    fn check_assignor(&self, replaced: [Option<&MemberId>; 2], assignor: Assignor) -> Result<(), MemberError> {
+    /// Checks that all HTTP members have the same assignor, except for those that are replaced.
+    fn check_assignor(&self, replaced: [Option<&MemberId>; 2], new: &GroupSubscription) -> Result<(), MemberError> {
         let others = self.group.subscriptions.iter().filter(|(other, _)| !replaced.contains(&Some(*other)));
-        match others.map(|(_, subscription)| subscription.assignor).next() {
-            Some(current) if !current.assigns_like(assignor) => Err(MemberError::InconsistentAssignor { current }),
+        let mut others = others.filter(|(_, other)| new.protocol.is_http() && other.protocol.is_http());
+        match others.next().map(|(_, other)| other.assignor) {
+            Some(current) if !current.assigns_like(new.assignor) => Err(MemberError::InconsistentAssignor { current }),
             _ => Ok(()),
         }
     }
@@ -199,35 +229,50 @@ impl GroupChange<'_> {
     }
 
     /// Moves a member towards its target. `presented` is `None` if the member has just joined, and uses no partition.
-    fn reconcile(&mut self, member: &MemberId, presented: Option<MemberEpoch>) {
-        let before = self.group.ownerships.get(member).cloned().unwrap_or_default();
-        let mut next = before.clone();
-        if !next.revoking.is_empty() {
-            let is_confirmed = presented.is_none_or(|at| at.epoch == next.epoch && at.revocation == next.revocation);
+    pub(super) fn reconcile(&mut self, member: &MemberId, presented: Option<MemberEpoch>) {
+        if let Some(now) = self.group.ownerships.get(member).filter(|now| !now.revoking.is_empty()) {
+            let is_confirmed = presented.is_none_or(|at| at.epoch == now.epoch && at.revocation == now.revocation);
             if !is_confirmed {
                 return;
             }
-            next.revoking = Assignment::new();
-            next.revocation = 0;
-            // Others, and this member again, may get the partitions.
-            self.emit(GroupRecord::Ownership { member: member.clone(), value: Some(next.clone()) });
+            self.release(member);
         }
+
+        let mut next = self.group.ownerships.get(member).cloned().unwrap_or_default();
         let target = self.group.targets.get(member).cloned().unwrap_or_default();
         let (keep, surplus) = split(&next.assigned, &target);
         if surplus.is_empty() {
-            for (topic, partition) in self.group.free(&target) {
+            for (topic, partition) in self.group.free(member, &target) {
                 next.assigned.entry(topic).or_default().insert(partition);
             }
             if next.epoch != self.group.target_epoch {
-                // A member can have several requests under way, so all epochs since it has joined are accepted.
-                if presented.is_none() {
-                    next.previous_epoch = self.group.target_epoch;
-                }
+                next.previous_epoch = match presented {
+                    None => self.group.target_epoch,
+                    // It can have several requests under way, so all epochs since it has joined are accepted.
+                    Some(_) if self.group.is_http(member) => next.previous_epoch,
+                    Some(presented) => presented.epoch,
+                };
                 next.epoch = self.group.target_epoch;
             }
         } else {
             next = Ownership { assigned: keep, revoking: surplus, revocation: self.group.target_epoch, ..next };
         }
+        self.set_ownership(member, next);
+    }
+
+    /// Ends a revocation. Others, and this member again, may get the partitions.
+    pub(super) fn release(&mut self, member: &MemberId) {
+        let before = self.group.ownerships.get(member).cloned().unwrap_or_default();
+        self.set_ownership(member, Ownership { revoking: Assignment::new(), revocation: 0, ..before });
+    }
+
+    fn set_ownership(&mut self, member: &MemberId, mut next: Ownership) {
+        if self.group.is_http(member) {
+            next.assigned_in.clear();
+        } else {
+            next.note_epochs();
+        }
+
         if self.group.ownerships.get(member) != Some(&next) {
             self.emit(GroupRecord::Ownership { member: member.clone(), value: Some(next) });
         }
@@ -324,8 +369,7 @@ fn targets(group: &Group, image: &MetadataImage) -> BTreeMap<MemberId, Assignmen
         };
         (member.as_str(), input)
     });
-    let assignor = group.subscriptions.values().next().map(|subscription| subscription.assignor).unwrap_or_default();
-    let mut assigned = assign(assignor, &members.collect(), &topics);
+    let mut assigned = assign(group.assignor(), &members.collect(), &topics);
     group
         .subscriptions
         .keys()

@@ -11,6 +11,9 @@
 //! | [`all_groups`] | all groups of a partition, and the time limits of members |
 //! | [`offsets`], [`awaited`] | committing offsets; the first offsets in new topics |
 //! | [`transactions`], [`producers`] | offsets that are pending until their marker; who has written them |
+//! | [`kafka`], [`kafka_calls`] | Kafka's clients as members; their calls |
+//! | [`barrier`] | groups in which a classic member assigns |
+//! | [`kafka_offsets`] | the offsets of Kafka's clients |
 //! | [`owners`], [`holdings`] | the user for whom a group counts, and its limit |
 //! | [`admin`] | looking at groups, and changing offsets from outside |
 //! | [`cursor`] | a member's positions, which the client keeps |
@@ -22,9 +25,13 @@ mod admin;
 mod all_groups;
 pub mod assignor;
 mod awaited;
+mod barrier;
 mod calls;
 mod cursor;
 mod holdings;
+mod kafka;
+mod kafka_calls;
+mod kafka_offsets;
 mod log_record;
 mod machine;
 mod member_state;
@@ -38,10 +45,19 @@ mod transactions;
 
 pub use self::admin::{GroupDescription, GroupState, GroupSummary, MemberDescription, OffsetCommit};
 pub(crate) use self::all_groups::GroupCoordinator;
+pub(crate) use self::barrier::consumer_protocol::ConsumerSubscription;
 pub(crate) use self::calls::{GroupCall, GroupReply, Progress};
 pub(crate) use self::cursor::CursorPosition;
 pub use self::cursor::GroupCursor;
 pub(crate) use self::holdings::Holdings;
+pub use self::kafka_calls::{
+    AssignedTopic, ClassicJoin, ClassicJoined, ClassicMember, ClassicProtocol, ClassicSync, ClassicSynced,
+    ConsumerDescription, ConsumerHeartbeat, ConsumerState, GenerationMember, JoinOutcome, KafkaGroup,
+    KafkaGroupDescription, KafkaMember, MemberProtocol,
+};
+pub(crate) use self::kafka_calls::{CONSUMER, KafkaCall, KafkaReply};
+pub use self::kafka_offsets::{FetchedOffset, KafkaOffset};
+pub(crate) use self::kafka_offsets::{KafkaCommit, OffsetsCall};
 pub use self::machine::OFFSETS_TOPIC;
 pub(crate) use self::member_state::{MemberState, MemberTimeout, OwnedPartition, Position};
 pub(crate) use self::membership::{MemberEpoch, compile};

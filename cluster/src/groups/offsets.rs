@@ -1,7 +1,7 @@
 //! The offsets that a group commits, and where it begins in new partitions.
 //!
 //! A group has an offset in all partitions of a topic, or in none. So reading, lag, resets and exports all see the same
-//! partitions.
+//! partitions. Only a topic with commits of Kafka's clients can have partitions without an offset.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -24,9 +24,8 @@ impl GroupCoordinator {
         // A restored group has had no member. Nothing says which of the restored topics were created after its last
         // one.
         let may_be_later = |topic: &Topic| group.epoch == Some(0) && !topic.history.sources.is_empty();
-        let is_missed = |topic: &Topic| {
-            group.subscriptions.is_empty() && (topic.created_at >= group.epoch_at || may_be_later(topic))
-        };
+        let is_missed =
+            |topic: &Topic| group.member_count() == 0 && (topic.created_at >= group.epoch_at || may_be_later(topic));
         let missed = self.image.topics.values().filter(|topic| is_missed(topic)).map(|topic| topic.id);
         let pending = group.pending.values().flatten().map(|pending| &pending.offset);
         group.offsets.values().chain(pending).map(|offset| offset.topic_id).chain(missed).collect()
@@ -48,18 +47,20 @@ impl GroupChange<'_> {
     /// Brings the offsets in line with the topics that the members read now.
     pub(super) fn follow_members(&mut self, image: &MetadataImage, wall: Timestamp) {
         // Without members, it is unknown which topics the group will read.
-        if self.group.subscriptions.is_empty() {
+        if self.group.member_count() == 0 {
             return;
         }
 
-        let in_use = self.group.topics_in_use();
-        for topic in image.topics.values().filter(|topic| in_use.contains(&topic.id)) {
+        // Kafka's clients decide themselves where they begin.
+        let of_http = self.group.targets.iter().filter(|(member, _)| self.group.is_http(member));
+        let of_http: HashSet<_> = of_http.flat_map(|(_, target)| target.keys().copied()).collect();
+        for topic in image.topics.values().filter(|topic| of_http.contains(&topic.id)) {
             self.begin_partitions(topic, wall);
         }
 
         // An older program would leave the mark on a topic that is read again.
         if image.cluster_version >= version::OWNERS {
-            self.mark_dropped(&in_use, wall);
+            self.mark_dropped(&self.group.topics_in_use(image), wall);
         }
     }
 
@@ -71,7 +72,8 @@ impl GroupChange<'_> {
         let mut deleted = self.group.topics_with_offsets();
         deleted.retain(|name| self.group.offsets_in(name).any(|(_, offset)| is_stale(name, offset)));
 
-        self.await_topics(deleted.iter().cloned().map(AwaitedTopic::Name).collect(), image, wall);
+        let awaited = deleted.iter().filter(|name| !self.group.has_kafka_offsets(name));
+        self.await_topics(awaited.cloned().map(AwaitedTopic::Name).collect(), image, wall);
         for name in &deleted {
             self.delete_offsets(name, |offset| is_stale(name, offset));
         }
@@ -86,7 +88,8 @@ impl GroupChange<'_> {
     /// Gives the group an offset in all partitions of the topics in which it has one.
     pub(super) fn complete_topics(&mut self, image: &MetadataImage, wall: Timestamp) {
         for topic in self.group.topics_with_offsets().iter().filter_map(|name| image.topic(name.as_str())) {
-            if self.group.offsets_in(&topic.name).all(|(_, offset)| offset.topic_id == topic.id) {
+            let is_current = self.group.offsets_in(&topic.name).all(|(_, offset)| offset.topic_id == topic.id);
+            if is_current && !self.group.has_kafka_offsets(&topic.name) {
                 self.begin_partitions(topic, wall);
             }
         }
@@ -161,8 +164,11 @@ impl GroupChange<'_> {
             return;
         }
 
-        let committed =
-            self.group.committed(topic, position.topic, partition).map(|at| resume_at(topic, partition, at.into()));
+        let committed = self.group.committed(topic, position.topic, partition).and_then(|at| {
+            let resumed = resume_at(topic, partition, at.into());
+            // Kafka's clients can commit beyond the end of the log. No acknowledgement would get ahead of that.
+            (at.kafka_offset.is_none() || resumed == at.next_offset).then_some(resumed)
+        });
         if committed < Some(resume_at(topic, partition, CursorPosition::new(next_offset, leader_epoch))) {
             self.commit(topic, position, String::new(), wall);
         }
@@ -171,8 +177,15 @@ impl GroupChange<'_> {
     /// Commits a position.
     pub(super) fn commit(&mut self, topic: &TopicName, position: Position, metadata: String, wall: Timestamp) {
         let Position { topic: topic_id, partition, next_offset, leader_epoch } = position;
-        let value =
-            CommittedOffset { next_offset, leader_epoch, metadata, committed_at: wall, topic_id, dropped_at: None };
+        let value = CommittedOffset {
+            next_offset,
+            leader_epoch,
+            metadata,
+            committed_at: wall,
+            topic_id,
+            dropped_at: None,
+            kafka_offset: None,
+        };
         self.emit(GroupRecord::Offset { topic: topic.clone(), partition, value: Some(value) });
     }
 }

@@ -23,7 +23,7 @@ pub(super) struct Addition<'c> {
 impl Addition<'_> {
     /// The bytes by which the group grows, at most.
     fn bytes(&self, group: &Group) -> usize {
-        let mut more = if group.is_deleted() { GROUP_BYTES } else { 0 };
+        let mut more = 0;
         if let Some((member, subscription)) = self.member {
             more += subscription
                 .bytes()
@@ -36,12 +36,22 @@ impl Addition<'_> {
         }
         more
     }
+}
 
+/// The size of what a call stores.
+#[derive(Debug)]
+pub(super) struct Growth {
+    pub(super) caller: Option<Principal>,
+    pub(super) is_join: bool,
+    pub(super) bytes: usize,
+}
+
+impl Growth {
     /// Whether the caller becomes the owner. The owner is stored with the epoch, whose time says when the last member
     /// has left. Therefore a commit does not take over a group that exists.
     fn takes_over(&self, group: &Group) -> bool {
-        let is_free = group.principal.is_none() || group.subscriptions.is_empty();
-        self.caller.is_some() && (group.is_deleted() || (self.member.is_some() && is_free))
+        let is_free = group.principal.is_none() || group.member_count() == 0;
+        self.caller.is_some() && (group.is_deleted() || (self.is_join && is_free))
     }
 }
 
@@ -57,13 +67,27 @@ impl GroupCoordinator {
         addition: &Addition<'_>,
         store: impl FnOnce(&mut Self, &mut Step) -> Result<T, Error>,
     ) -> Result<T, Error> {
+        let bytes = addition.bytes(self.groups.get(id).unwrap_or(&Group::default()));
+        let growth = Growth { caller: addition.caller.clone(), is_join: addition.member.is_some(), bytes };
+        self.with_growth(step, id, &growth, store)
+    }
+
+    /// As [`GroupCoordinator::with_room`].
+    pub(super) fn with_growth<T>(
+        &mut self,
+        step: &mut Step,
+        id: &GroupId,
+        growth: &Growth,
+        store: impl FnOnce(&mut Self, &mut Step) -> Result<T, Error>,
+    ) -> Result<T, Error> {
         let missing = Group::default();
         let group = self.groups.get(id).unwrap_or(&missing);
-        let owner = if addition.takes_over(group) { addition.caller.clone() } else { group.principal.clone() };
+        let owner = if growth.takes_over(group) { growth.caller.clone() } else { group.principal.clone() };
         let is_new_owner = owner != group.principal;
 
-        let is_shared = addition.caller.is_some();
-        if !self.holdings.has_room(owner.as_ref(), addition.bytes(group), is_shared) {
+        let is_shared = growth.caller.is_some();
+        let more = growth.bytes + if group.is_deleted() { GROUP_BYTES } else { 0 };
+        if !self.holdings.has_room(owner.as_ref(), more, is_shared) {
             let what =
                 if is_shared { "the group owner's share of group_bytes" } else { "members and offsets of groups" };
             return Err(Error::Overloaded { what });

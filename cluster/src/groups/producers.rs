@@ -3,10 +3,11 @@
 use std::collections::{BTreeSet, HashMap};
 
 use tidegate_types::producer_id::sequence_after;
-use tidegate_types::{GroupId, Offset, ProducerEpoch, ProducerStamp, Timestamp};
+use tidegate_types::{GroupId, LeaderEpoch, Offset, ProducerEpoch, ProducerStamp, Timestamp};
 
 use crate::append::Marker;
 use crate::error::{AbortReason, TransactionError};
+use crate::passes::{KafkaProducer, Passes, TransactionPass};
 
 /// The epoch of a producer is remembered at least until this many others have ended a transaction.
 const EPOCHS_MAX: usize = 14_000;
@@ -31,6 +32,8 @@ pub(super) struct Producers {
     /// The lowest epoch that may still write. When this map is full, it replaces `older_epochs`.
     epochs: HashMap<i64, i16>,
     older_epochs: HashMap<i64, i16>,
+    /// Kafka's clients may use an epoch again, so these take the place of `epochs` for them.
+    passes: Passes,
 }
 
 impl Producers {
@@ -52,6 +55,29 @@ impl Producers {
             Some(open) if open.epoch != producer.epoch => Err(TransactionError::Conflict),
             open => Ok(open.is_none_or(|open| number > open.last_step)),
         }
+    }
+
+    /// The pass of a client. Each leader epoch has its own machine, and passes end with that.
+    pub(super) fn pass(&mut self, client: &KafkaProducer) -> TransactionPass {
+        self.passes.take(client, LeaderEpoch::ZERO)
+    }
+
+    /// # Errors
+    /// The pass is revoked, or its producer has another transaction open.
+    pub(super) fn check_pass(&self, pass: &TransactionPass) -> Result<(), TransactionError> {
+        let ProducerEpoch { id, epoch } = pass.holder().producer;
+        let is_free = self.open.get(&id).is_none_or(|open| open.epoch == epoch);
+        if is_free && pass.is_valid() { Ok(()) } else { Err(TransactionError::Conflict) }
+    }
+
+    /// Revokes the passes of a producer, and returns the first offset of its open transaction.
+    ///
+    /// # Errors
+    /// Its first batch is not acknowledged yet.
+    pub(super) fn seal(&mut self, producer: ProducerEpoch) -> Result<Option<Offset>, TransactionError> {
+        self.passes.revoke(producer);
+        let open = self.open.get(&producer.id).filter(|open| open.epoch == producer.epoch);
+        open.map(|open| open.first_offset.ok_or(TransactionError::Conflict)).transpose()
     }
 
     /// Notes `count` records of the step with this number. Returns the stamp of the first.
@@ -85,6 +111,7 @@ impl Producers {
     /// because an abort can overtake them.
     pub(super) fn end(&mut self, marker: Marker) -> Option<OpenOffsets> {
         let ProducerEpoch { id, epoch } = marker.producer;
+        self.passes.revoke(marker.producer);
         self.epochs.insert(id, epoch.saturating_add(1).max(self.lowest_epoch(id)));
         if self.epochs.len() >= EPOCHS_MAX {
             self.older_epochs = std::mem::take(&mut self.epochs);

@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 use tidegate_types::{Assignor, LeaderEpoch, MemberId, Offset, Outcome, PartitionIndex, Timestamp, TopicId, TopicName};
 
 use super::assignor::Assignment;
+use super::barrier::{Barrier, Generation};
+use super::kafka_calls::{CONSUMER, ClassicProtocol, MemberProtocol};
+use crate::metadata::image::MetadataImage;
 use crate::security::principal::Principal;
 
 /// About the memory of a group, a member and an offset, each without the texts whose length varies much; and of one
@@ -16,7 +19,7 @@ const OFFSET_BYTES: usize = 200;
 const TEXT_BYTES: usize = 48;
 
 /// What a member has subscribed to, and its time limits.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupSubscription {
     /// The name of the instance. A member that joins with it gets the partitions of the one that has left.
     pub instance_id: Option<String>,
@@ -32,7 +35,7 @@ pub struct GroupSubscription {
     pub topic_regex: Option<String>,
     /// How long the member may take to give up partitions, in ms.
     pub rebalance_timeout_ms: i32,
-    /// How partitions are distributed. All members of a group name the same.
+    /// How partitions are distributed. All HTTP members of a group name the same.
     pub assignor: Assignor,
     /// How long the member may be silent, in ms.
     pub session_timeout_ms: i32,
@@ -40,13 +43,20 @@ pub struct GroupSubscription {
     pub max_poll_interval_ms: i32,
     /// Identifies the request to join. A repeated request changes nothing.
     pub join_id: Option<String>,
+    /// How the member talks to the coordinator. Since cluster version 8.
+    #[serde(default, skip_serializing_if = "MemberProtocol::is_http")]
+    pub protocol: MemberProtocol,
+    /// The assignors of a classic member. Only its coordinator has them.
+    #[serde(skip)]
+    pub classic_protocols: Vec<ClassicProtocol>,
 }
 
 impl GroupSubscription {
     /// About the memory of its member, in bytes.
     pub(super) fn bytes(&self) -> usize {
         let texts = self.topics.iter().map(TopicName::as_str).chain(self.topic_regex.as_deref());
-        MEMBER_BYTES + texts.map(|text| TEXT_BYTES + text.len()).sum::<usize>()
+        let protocols = self.classic_protocols.iter().map(ClassicProtocol::bytes).sum::<usize>();
+        MEMBER_BYTES + protocols + texts.map(|text| TEXT_BYTES + text.len()).sum::<usize>()
     }
 }
 
@@ -75,6 +85,8 @@ pub(crate) struct Ownership {
     /// Whether the member is known to process no records of a poll. A new coordinator then waits only for its session
     /// timeout.
     pub(crate) is_idle: bool,
+    /// The epoch in which it has got each of its partitions. Only Kafka's clients have this.
+    pub(crate) assigned_in: BTreeMap<(TopicId, PartitionIndex), i32>,
 }
 
 /// Kafka's epoch of a member that will come back.
@@ -93,6 +105,12 @@ impl Ownership {
     /// Whether a request with this epoch comes from the client that has the partitions.
     pub(super) fn accepts(&self, epoch: i32) -> bool {
         (self.previous_epoch..=self.epoch).contains(&epoch)
+    }
+
+    /// Brings `assigned_in` in line with the partitions.
+    pub(super) fn note_epochs(&mut self) {
+        let since = |partition| (partition, self.assigned_in.get(&partition).copied().unwrap_or(self.epoch));
+        self.assigned_in = self.partitions().map(since).collect();
     }
 
     /// The partitions that no other member may have.
@@ -117,6 +135,19 @@ pub struct CommittedOffset {
     /// When the group was found to have members of which none reads the topic. The offset expires from then on.
     #[serde(skip)]
     pub(crate) dropped_at: Option<Timestamp>,
+    /// The number that one of Kafka's clients has committed. `next_offset` is the nearest valid offset.
+    #[serde(skip)]
+    pub(crate) kafka_offset: Option<i64>,
+}
+
+impl CommittedOffset {
+    pub(super) fn as_committed(&self) -> i64 {
+        self.kafka_offset.unwrap_or(self.next_offset.to_i64())
+    }
+}
+
+pub(super) fn nearest_offset(number: i64) -> Offset {
+    Offset::from_i64(number.max(0)).unwrap_or(Offset::MAX)
 }
 
 /// An offset that an open transaction has written.
@@ -162,6 +193,8 @@ pub(crate) enum GroupRecord {
     Target { member: MemberId, value: Option<Assignment> },
     /// The partitions that a member has.
     Ownership { member: MemberId, value: Option<Ownership> },
+    /// All members of a group that has only classic ones.
+    Barrier(Option<Box<Generation>>),
 }
 
 /// The state of a group.
@@ -171,12 +204,16 @@ pub(crate) struct Group {
     pub(super) epoch: Option<i32>,
     /// The epoch for which `targets` were computed.
     pub(super) target_epoch: i32,
-    /// The members.
+    /// The members, if the coordinator assigns.
     pub(super) subscriptions: BTreeMap<MemberId, GroupSubscription>,
     /// The partitions that each member is to get.
     pub(super) targets: BTreeMap<MemberId, Assignment>,
     /// The partitions that each member has.
     pub(super) ownerships: BTreeMap<MemberId, Ownership>,
+    /// The members, if one of them assigns. A rebalance changes them without records.
+    pub(super) barrier: Option<Box<Barrier>>,
+    /// What the log has of `barrier`.
+    pub(super) generation: Option<Box<Generation>>,
     /// The committed offsets.
     pub(super) offsets: BTreeMap<(TopicName, PartitionIndex), CommittedOffset>,
     /// The offsets of open transactions that no later record has replaced, in the order of the log. No list is empty.
@@ -191,6 +228,8 @@ pub(crate) struct Group {
     pub(super) principal: Option<Principal>,
     /// The bytes of its members, offsets and awaited topics.
     entry_bytes: usize,
+    /// The number of partitions in `targets`.
+    targeted: usize,
     /// The member of each partition in `ownerships`.
     owners: HashMap<(TopicId, PartitionIndex), MemberId>,
 }
@@ -231,7 +270,17 @@ impl Group {
                 self.target_epoch = value.unwrap_or(0);
                 self.awaited.clone_from(awaited);
             }
-            GroupRecord::Target { member, value } => set(&mut self.targets, member.clone(), value.as_ref()),
+            GroupRecord::Target { member, value } => {
+                self.targeted -= self.targets.get(member).map_or(0, |target| partitions(target).count());
+                self.targeted += value.iter().flat_map(partitions).count();
+                set(&mut self.targets, member.clone(), value.as_ref());
+            }
+            GroupRecord::Barrier(value) => {
+                self.entry_bytes -= self.generation.as_deref().map_or(0, Generation::bytes);
+                self.entry_bytes += value.as_deref().map_or(0, Generation::bytes);
+                self.generation.clone_from(value);
+                self.barrier.take_if(|_| value.is_none());
+            }
             GroupRecord::Ownership { member, value } => {
                 for partition in self.ownerships.get(member).into_iter().flat_map(Ownership::partitions) {
                     if self.owners.get(&partition) == Some(member) {
@@ -318,9 +367,10 @@ impl Group {
     }
 
     /// The partitions of `target` that a member can get now. With a pending offset it would not know where to begin.
-    pub(super) fn free(&self, target: &Assignment) -> HashSet<(TopicId, PartitionIndex)> {
+    /// Kafka's clients wait for the marker when they ask for the offset.
+    pub(super) fn free(&self, member: &MemberId, target: &Assignment) -> HashSet<(TopicId, PartitionIndex)> {
         let mut free: HashSet<_> = partitions(target).filter(|at| !self.owners.contains_key(at)).collect();
-        if !free.is_empty() {
+        if !free.is_empty() && self.is_http(member) {
             for ((_, partition), all) in &self.pending {
                 for pending in all {
                     free.remove(&(pending.offset.topic_id, *partition));
@@ -340,7 +390,35 @@ impl Group {
 
     /// About its memory, in bytes.
     pub(super) fn bytes(&self) -> usize {
-        if self.is_deleted() { 0 } else { GROUP_BYTES + self.entry_bytes }
+        // An offset stands for the assignment of its partition too. Kafka's clients have partitions without one.
+        let uncommitted = OFFSET_BYTES * self.targeted.saturating_sub(self.offsets.len());
+        let barrier = self.barrier.as_deref().map_or(0, Barrier::bytes);
+        if self.is_deleted() { 0 } else { GROUP_BYTES + self.entry_bytes + uncommitted + barrier }
+    }
+
+    /// The number of members, of all protocols.
+    pub(super) fn member_count(&self) -> usize {
+        self.subscriptions.len() + self.barrier.as_ref().map_or(0, |barrier| barrier.members.len())
+    }
+
+    pub(super) fn is_http(&self, member: &MemberId) -> bool {
+        self.subscriptions.get(member).is_some_and(|subscription| subscription.protocol.is_http())
+    }
+
+    /// Whether Kafka would call the group classic: it has a barrier, or has never had a member.
+    pub(super) fn is_classic(&self) -> bool {
+        self.barrier.is_some() || self.epoch.unwrap_or(0) == 0
+    }
+
+    /// Whether it has members that are no consumers.
+    pub(super) fn is_opaque(&self) -> bool {
+        self.barrier.as_ref().is_some_and(|barrier| !barrier.members.is_empty() && barrier.protocol_type != CONSUMER)
+    }
+
+    /// The member with this instance id.
+    pub(super) fn holder(&self, instance_id: &str) -> Option<&MemberId> {
+        let holder = self.subscriptions.iter().find(|(_, it)| it.instance_id.as_deref() == Some(instance_id));
+        holder.map(|(member, _)| member).or_else(|| self.barrier.as_ref()?.holder(instance_id))
     }
 
     /// Whether nothing is left of the group.
@@ -368,11 +446,15 @@ impl Group {
             return false;
         }
         let mut surplus = partitions(&ownership.assigned).filter(|(topic, partition)| !has(target, *topic, *partition));
-        surplus.next().is_some() || !self.free(target).is_empty()
+        surplus.next().is_some() || !self.free(member, target).is_empty()
     }
 
     /// The topics that members read, are to read, or have yet to give up.
-    pub(super) fn topics_in_use(&self) -> HashSet<TopicId> {
+    pub(super) fn topics_in_use(&self, image: &MetadataImage) -> HashSet<TopicId> {
+        if let Some(barrier) = &self.barrier {
+            return barrier.topics(image).unwrap_or_else(|| self.offsets.values().map(|it| it.topic_id).collect());
+        }
+
         let owned = self.ownerships.values().flat_map(|ownership| [&ownership.assigned, &ownership.revoking]);
         self.targets.values().chain(owned).flat_map(Assignment::keys).copied().collect()
     }
@@ -382,6 +464,12 @@ impl Group {
         let mut topics: Vec<_> = self.offsets.keys().map(|(topic, _)| topic).collect();
         topics.dedup();
         topics.into_iter().cloned().collect()
+    }
+
+    /// Whether one of Kafka's clients has committed in a topic. Such a client decides itself where it begins in a
+    /// partition without an offset.
+    pub(super) fn has_kafka_offsets(&self, topic: &TopicName) -> bool {
+        self.offsets_in(topic).any(|(_, offset)| offset.kafka_offset.is_some())
     }
 
     /// The group's offsets in one topic.

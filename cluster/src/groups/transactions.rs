@@ -86,7 +86,19 @@ impl GroupCoordinator {
         let records = Vec::from_iter(commits.iter().map(|(topic_id, commit)| record(*topic_id, commit, step.wall)));
         let added = commits.iter().map(|(_, it)| (&it.partition.topic, it.partition.partition, it.metadata.as_str()));
         let addition = Addition { caller: caller.clone(), member: None, offsets: added.collect() };
-        self.with_room(step, id, &addition, |groups, step| {
+        self.make_pending(step, id, (producer, number), &addition, records)
+    }
+
+    /// Writes checked offsets in the step of a transaction with this number, if their owner has room.
+    pub(super) fn make_pending(
+        &mut self,
+        step: &mut Step,
+        id: &GroupId,
+        (producer, number): (ProducerEpoch, u32),
+        addition: &Addition<'_>,
+        records: Vec<GroupRecord>,
+    ) -> Result<(), Error> {
+        self.with_room(step, id, addition, |groups, step| {
             groups.change(id, step, |change| {
                 // The owner of a new group is stored with its epoch.
                 if change.group.epoch.is_none() {
@@ -139,6 +151,14 @@ impl GroupCoordinator {
 
 fn record(topic_id: TopicId, commit: &OffsetCommit, committed_at: Timestamp) -> GroupRecord {
     let OffsetCommit { partition: at, next_offset, leader_epoch, metadata, .. } = commit.clone();
-    let value = CommittedOffset { next_offset, leader_epoch, metadata, committed_at, topic_id, dropped_at: None };
+    let value = CommittedOffset {
+        next_offset,
+        leader_epoch,
+        metadata,
+        committed_at,
+        topic_id,
+        dropped_at: None,
+        kafka_offset: None,
+    };
     GroupRecord::Offset { topic: at.topic, partition: at.partition, value: Some(value) }
 }

@@ -6,8 +6,10 @@
 //! | `identity` | the stamps of requests with a key or a producer's name |
 //! | `producer_ids` | assigning producer ids, and binding names to them |
 //! | `reorder_buffer` | appends that arrived before earlier ones of their producer |
+//! | `first_sequences` | where an unknown producer begins that sends in order |
 //! | `memory_budget` | the node's limit on the memory for producers and keys |
 
+mod first_sequences;
 mod identity;
 mod memory_budget;
 mod producer_ids;
@@ -16,7 +18,9 @@ mod reorder_buffer;
 use tidegate_storage::DuplicateCheck;
 use tidegate_storage::producer_state::PlannedState;
 use tidegate_types::{Offset, ProducerId, ProducerStamp};
+use tokio::time::Instant;
 
+pub(crate) use self::first_sequences::FirstSequences;
 pub use self::identity::ContentHash;
 pub(crate) use self::identity::{KeyScope, partition_of_stamp, stamp_of_key, stamp_of_name};
 pub(crate) use self::memory_budget::{MemoryBudget, MemoryShare};
@@ -46,6 +50,24 @@ pub(crate) enum Decision {
     /// Earlier records of the producer are missing, and may be on their way. Hold the append for them.
     Hold(SequenceGap),
     Refuse(Error),
+}
+
+impl Decision {
+    /// The decision for a batch that cannot have overtaken another one. It is never held: its producer may wait for
+    /// all answers before it repeats the missing batch.
+    pub(crate) fn in_order(self, stamp: ProducerStamp, first: &mut FirstSequences, now: Instant) -> Self {
+        match self {
+            Self::Hold(gap) if gap.expected.is_some() => Self::Refuse(gap.into()),
+            Self::Hold(_) if first.note(stamp, now) => Self::Write,
+            Self::Hold(_) => Self::Refuse(Error::LeaderUnavailable),
+            // This batch can still be refused, or its write can fail.
+            Self::Write if stamp.sequence == 0 => {
+                first.note(stamp, now);
+                Self::Write
+            }
+            other => other,
+        }
+    }
 }
 
 /// Decides what to do with an append, given the producers as they are after all appends before it. An append has no

@@ -6,14 +6,16 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tidegate_types::cluster_config::ControllerConfig;
+use tidegate_types::group_config::GroupConfig;
 use tidegate_types::{
-    ClusterId, LeaderEpoch, NodeId, PartitionIndex, Timestamp, TopicConfig, TopicId, TopicName, cluster_config,
+    ClusterId, Encoding, GroupId, LeaderEpoch, NodeId, PartitionIndex, Timestamp, TopicConfig, TopicId, TopicName,
+    cluster_config,
 };
 
 use super::evidence::Evidence;
 pub use super::growth::Growth;
 use super::history::TopicHistory;
-pub use super::node::{Node, NodeProcess, NodeState, Roles};
+pub use super::node::{KafkaAddress, Node, NodeProcess, NodeState, Roles};
 pub use super::producers::{BoundEpochs, Producer, Producers};
 pub(crate) use super::producers::{owner_and_name, stored_name};
 pub use super::secret::ClusterSecret;
@@ -42,6 +44,8 @@ pub struct MetadataImage {
     pub config: Option<BTreeMap<String, String>>,
     /// The defaults that the cluster's configs set for topics, by the names of topic configs.
     pub topic_defaults: BTreeMap<String, String>,
+    /// The configs that are set on groups, by the name of the group.
+    pub group_configs: Arc<BTreeMap<String, BTreeMap<String, String>>>,
     /// The configs of the controller and of replication.
     pub controller_config: ControllerConfig,
     /// The reassignments in progress and the latest that have ended, by id.
@@ -52,6 +56,8 @@ pub struct MetadataImage {
     pub nodes: BTreeMap<NodeId, Node>,
     /// Topics by name.
     pub topics: BTreeMap<TopicName, Arc<Topic>>,
+    /// The names of the topics by their [`Topic::public_id`].
+    pub public_ids: Arc<BTreeMap<TopicId, TopicName>>,
     /// Assigned producer ids, and the names that are bound to them.
     pub producers: Producers,
     /// The changes of the accounts that the audit topic does not have yet.
@@ -82,9 +88,35 @@ impl MetadataImage {
         cluster_config::transaction_timeout_max(self.config.as_ref())
     }
 
+    /// Whether a Kafka client creates a topic by asking for its metadata.
+    pub fn auto_creates_topics(&self) -> bool {
+        cluster_config::auto_creates_topics(self.config.as_ref())
+    }
+
+    /// The configs of a group, which need not exist.
+    pub fn group_config(&self, group: &GroupId) -> GroupConfig {
+        GroupConfig::of(self.group_configs.get(group.as_str()), self.config.as_ref())
+    }
+
+    /// The limit for copying in a reassignment, in bytes per second and receiving node.
+    pub(crate) fn throttle_of(&self, reassignment: u64) -> Option<u64> {
+        let own = self.reassignments.get(&reassignment)?.throttle;
+        own.or_else(|| cluster_config::reassignment_throttle(self.config.as_ref()))
+    }
+
     /// Finds a topic by its name.
     pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
         self.topics.get(name)
+    }
+
+    /// Finds a topic by its [`Topic::public_id`].
+    pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
+        self.topics.get(self.public_ids.get(&id)?)
+    }
+
+    /// The `value.encoding` of a topic; the default if the topic does not exist.
+    pub fn value_encoding(&self, topic: &TopicName) -> Encoding {
+        self.topics.get(topic).map(|topic| topic.config.value_encoding).unwrap_or_default()
     }
 
     /// Whether it shares all topics with `other`, so that none was changed in between.
@@ -136,6 +168,11 @@ impl MetadataImage {
     /// Whether the cluster has version 7, which has transactions.
     pub fn has_transactions(&self) -> bool {
         self.cluster_version >= super::version::TRANSACTIONS
+    }
+
+    /// Whether the cluster has version 8, which serves Kafka's clients.
+    pub fn has_kafka(&self) -> bool {
+        self.cluster_version >= super::version::KAFKA
     }
 
     /// The highest cluster version that the programs of all nodes support.
@@ -252,7 +289,7 @@ impl PartitionState {
     }
 
     /// The replicas that the partition has when its move, if any, is complete.
-    pub(crate) fn target_replicas(&self) -> &[NodeId] {
+    pub fn target_replicas(&self) -> &[NodeId] {
         self.moving.as_ref().map_or(&self.replicas, |moving| &moving.target)
     }
 

@@ -5,6 +5,8 @@
 //!                  ^──────── fence ──────┴───────────────────┘
 //! ```
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 use tidegate_types::NodeId;
 use uuid::Uuid;
@@ -20,6 +22,8 @@ pub struct Node {
     pub client_address: String,
     /// The address for other nodes; `None` if the node accepts no peers.
     pub peer_address: Option<String>,
+    /// The address for Kafka's clients; `None` without that listener, and before cluster version 8.
+    pub kafka_address: Option<KafkaAddress>,
     /// The rack, if one is configured.
     pub rack: Option<String>,
     /// The id of the data directory.
@@ -37,6 +41,23 @@ pub struct Node {
 }
 
 impl Node {
+    /// A node that is online, without its optional parts.
+    pub(super) fn new(node_id: NodeId, client_address: String, directory_id: Uuid, broker_epoch: u64) -> Self {
+        Self {
+            node_id,
+            client_address,
+            peer_address: None,
+            kafka_address: None,
+            rack: None,
+            directory_id,
+            broker_epoch,
+            process: None,
+            state: NodeState::Online,
+            since: 0,
+            is_drained: false,
+        }
+    }
+
     /// What the node is configured to do.
     pub fn roles(&self) -> Roles {
         self.process.as_ref().map_or(Roles::BOTH, |process| process.roles)
@@ -50,6 +71,22 @@ impl Node {
     /// Whether the node should get leaders and new replicas.
     pub fn is_available(&self) -> bool {
         self.state == NodeState::Online && !self.is_drained
+    }
+}
+
+/// Where Kafka's clients reach a node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KafkaAddress {
+    /// A host name, or an IP address without brackets.
+    pub host: String,
+    /// The port.
+    pub port: u16,
+}
+
+impl fmt::Display for KafkaAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { host, port } = self;
+        if host.contains(':') { write!(f, "[{host}]:{port}") } else { write!(f, "{host}:{port}") }
     }
 }
 

@@ -14,8 +14,8 @@ use uuid::Uuid;
 use super::evidence::Evidence;
 use super::history::TopicHistory;
 use super::image::{
-    ClusterSecret, Growth, MetadataImage, Node, NodeProcess, NodeState, PartitionMove, PartitionState, Producer,
-    Reassignment, Topic,
+    ClusterSecret, Growth, KafkaAddress, MetadataImage, Node, NodeProcess, NodeState, PartitionMove, PartitionState,
+    Producer, Reassignment, Topic,
 };
 use super::version;
 use crate::security::entry::AccountRecord;
@@ -39,6 +39,8 @@ pub(super) struct ClusterRecord {
     pub(super) reassignments: BTreeMap<u64, Reassignment>,
     #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
     pub(super) deleted_topics: VecDeque<TopicId>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) group_configs: BTreeMap<String, BTreeMap<String, String>>,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -68,6 +70,8 @@ pub(super) struct NodeRecord {
     client_address: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     peer_address: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    kafka_address: Option<KafkaAddress>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     rack: Option<String>,
     directory_id: Uuid,
@@ -156,6 +160,7 @@ pub(super) fn cluster_record(image: &MetadataImage) -> Option<ClusterRecord> {
         version: image.cluster_version,
         reassignments: image.reassignments.clone(),
         deleted_topics: image.deleted_topics.clone(),
+        group_configs: BTreeMap::clone(&image.group_configs),
     })
 }
 
@@ -165,6 +170,7 @@ impl From<&Node> for NodeRecord {
             node_id,
             client_address,
             peer_address,
+            kafka_address,
             rack,
             directory_id,
             broker_epoch,
@@ -177,6 +183,7 @@ impl From<&Node> for NodeRecord {
             node_id,
             client_address,
             peer_address,
+            kafka_address,
             rack,
             directory_id,
             broker_epoch,
@@ -194,6 +201,7 @@ impl From<NodeRecord> for Node {
             node_id,
             client_address,
             peer_address,
+            kafka_address,
             rack,
             directory_id,
             broker_epoch,
@@ -206,6 +214,7 @@ impl From<NodeRecord> for Node {
             node_id,
             client_address,
             peer_address,
+            kafka_address,
             rack,
             directory_id,
             broker_epoch,

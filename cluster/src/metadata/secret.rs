@@ -3,6 +3,7 @@
 use std::fmt;
 use std::hash::Hasher;
 
+use ring::hmac;
 use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher24;
 use tidegate_types::producer_id::NAMED_IDS;
@@ -42,6 +43,12 @@ impl ClusterSecret {
     /// A hash of metadata that contains the secret. It can be shown to clients.
     pub(crate) fn hash_of_snapshot(&self, snapshot: &[u8]) -> String {
         format!("{:016x}", self.derive_id(1 << 62, &[b"snapshot", snapshot]))
+    }
+
+    /// A salt for a user without a password. It cannot be told from a random one.
+    pub(crate) fn salt_of(&self, user: &str) -> [u8; 16] {
+        let hash = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &self.0), user.as_bytes());
+        hash.as_ref().first_chunk().copied().unwrap_or_default()
     }
 
     /// The seed for hashes of request contents.

@@ -12,6 +12,7 @@
 //! | 5 | elections by evidence; a node serves only while the voters confirm it |
 //! | 6 | owners of what callers store; restored topics and accounts |
 //! | 7 | transactions, and conditions on appends |
+//! | 8 | Kafka's protocol: its addresses, members and producers |
 //!
 //! The effect of a command is part of its version. A change of the rules needs a new version, because all nodes must
 //! reach the same state.
@@ -34,6 +35,8 @@ pub const EVIDENCE: u8 = 5;
 pub const OWNERS: u8 = 6;
 /// The first version with transactions.
 pub const TRANSACTIONS: u8 = 7;
+/// The first version that serves Kafka's clients.
+pub const KAFKA: u8 = 8;
 
 /// A range of versions, including both ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,7 +49,7 @@ pub struct Versions {
 
 impl Versions {
     /// The cluster versions of this program. A new cluster gets the highest one.
-    pub const SUPPORTED: Self = Self { min: FIRST, max: TRANSACTIONS };
+    pub const SUPPORTED: Self = Self { min: FIRST, max: KAFKA };
 
     /// Whether the range has this version.
     pub fn contains(self, version: u8) -> bool {

@@ -64,8 +64,7 @@ impl Partition {
     /// Marks the replica as damaged if the error says so. The files of a closed partition may have been removed on
     /// purpose.
     pub(crate) fn note_damage(&self, error: &Error) {
-        let is_open = self.offsets.has_changed().is_ok();
-        if is_open && error.is_damage() && self.reporter.raise(FaultKind::ReplicaDamaged, error.to_string()) {
+        if self.is_open() && error.is_damage() && self.reporter.raise(FaultKind::ReplicaDamaged, error.to_string()) {
             tracing::error!(partition = %self.id, %error, "the replica is damaged");
         }
     }

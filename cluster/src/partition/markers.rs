@@ -2,18 +2,40 @@
 
 use std::time::Duration;
 
-use tidegate_types::Offset;
+use tidegate_types::{LeaderEpoch, Offset, Outcome, ProducerEpoch};
 use tokio::time::{Instant, timeout_at};
 
 use super::mailbox::Message;
 use super::{Partition, Standstill};
 use crate::append::{Acks, Append, AppendReply, DuplicateStatus, Marker, MarkerReceipt, Payload};
 use crate::error::Error;
+use crate::passes::{KafkaProducer, TransactionPass};
 
 /// How long commits wait for an older transaction. Most transactions end sooner.
 const OLDER_WAIT: Duration = Duration::from_millis(50);
 
 impl Partition {
+    /// The pass of a producer in the current leader epoch.
+    pub(crate) fn pass(&self, holder: &KafkaProducer) -> TransactionPass {
+        let epoch = self.epoch();
+        self.passes.lock().take(holder, epoch)
+    }
+
+    /// Revokes the passes of a producer. Returns the first offset of its open transaction when all its batches are
+    /// acknowledged.
+    ///
+    /// # Errors
+    /// As [`Partition::end_transaction`].
+    pub(crate) async fn seal(&self, producer: ProducerEpoch) -> Result<Option<Offset>, Error> {
+        // This marker names no transaction, so it only waits.
+        let first_offset = Some(Offset::MAX);
+        let marker = Marker { producer, first_offset, outcome: Outcome::Abort, coordinator_epoch: LeaderEpoch::ZERO };
+        self.end_transaction(marker, None).await?;
+
+        let open = self.reader.open_transaction(producer.id).filter(|open| open.producer == producer);
+        Ok(open.map(|open| open.first_offset))
+    }
+
     /// Ends the transaction that `marker` names, and waits until that is acknowledged. Returns whether the last stable
     /// offset has reached `visible_at`.
     ///
@@ -24,6 +46,8 @@ impl Partition {
         marker: Marker,
         visible_at: Option<Offset>,
     ) -> Result<MarkerReceipt, Error> {
+        self.passes.lock().revoke(marker.producer);
+
         let admitted = vec![self.markers.admit(1)?, self.context.appends.admit(1)?];
         let (reply, result) = AppendReply::new(Acks::All, admitted);
         let append = Append::new(Payload::Marker(marker), 0, reply);

@@ -68,6 +68,7 @@ use crate::admission::{Admission, Permit};
 use crate::append::{Acks, Append, AppendReceipt, AppendReply, BatchStamps, Payload, PendingAppend, Redirect};
 use crate::error::Error;
 use crate::faults::Reporter;
+use crate::passes::{Passes, TransactionPass};
 
 /// The handle of an open partition.
 #[derive(Debug)]
@@ -78,6 +79,7 @@ pub(crate) struct Partition {
     requests: Admission,
     /// Markers have their own limit, so that a partition with too many appends still ends its transactions.
     markers: Admission,
+    passes: Mutex<Passes>,
     standstill: Mutex<Option<Standstill>>,
     config: watch::Sender<TopicConfig>,
     offsets: watch::Receiver<PartitionOffsets>,
@@ -116,10 +118,14 @@ pub(crate) struct AppendSlot {
     place: mpsc::OwnedPermit<Message>,
     /// Takes the append if the leadership ends before it is written.
     pub(crate) redirect: Option<Box<dyn Redirect>>,
+    /// As [`Append::is_in_order`].
+    is_in_order: bool,
     /// As [`Append::known_partitions`].
     pub(crate) known_partitions: Option<u32>,
     /// As [`Append::expected_offset`].
     pub(crate) expected_offset: Option<Offset>,
+    /// As [`Append::pass`].
+    pub(crate) pass: Option<TransactionPass>,
 }
 
 /// The room in the mailbox for messages besides appends and markers. Few can arrive at once, because trims and
@@ -161,6 +167,7 @@ impl Partition {
             bytes: Admission::new("bytes waiting for the partition", limits.partition_in_flight_bytes),
             requests: Admission::new("requests waiting for the partition", limits.partition_in_flight_requests),
             markers: Admission::new("markers waiting for the partition", limits.partition_in_flight_requests),
+            passes: Mutex::default(),
             standstill: Mutex::default(),
             config,
             offsets,
@@ -210,6 +217,10 @@ impl Partition {
         *self.offsets.borrow()
     }
 
+    pub(crate) fn is_open(&self) -> bool {
+        self.offsets.has_changed().is_ok()
+    }
+
     /// The offsets as they change. The channel also wakes up when the start of the log moves, and is closed together
     /// with the log.
     pub(crate) fn watch(&self) -> watch::Receiver<PartitionOffsets> {
@@ -230,12 +241,32 @@ impl Partition {
         ])
     }
 
+    /// As [`Partition::reserve`], but waits for the room. The append is [in order](Append::is_in_order).
+    pub(crate) async fn reserve_in_order(&self, bytes: usize, node: &Admission) -> Result<AppendSlot, Error> {
+        // The node's room comes last, so that a wait for one slow partition holds none of it.
+        let slot = self.slot(vec![
+            self.requests.wait_for(1).await,
+            self.bytes.wait_for(bytes).await,
+            node.wait_for(bytes).await,
+            self.context.appends.admit(1)?,
+        ])?;
+        Ok(AppendSlot { is_in_order: true, ..slot })
+    }
+
     fn slot(&self, admitted: Vec<Permit>) -> Result<AppendSlot, Error> {
         let place = self.mailbox.clone().try_reserve_owned().map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => Error::Overloaded { what: "the partition's mailbox" },
             mpsc::error::TrySendError::Closed(_) => Error::LeaderUnavailable,
         })?;
-        Ok(AppendSlot { admitted, place, redirect: None, known_partitions: None, expected_offset: None })
+        Ok(AppendSlot {
+            admitted,
+            place,
+            redirect: None,
+            is_in_order: false,
+            known_partitions: None,
+            expected_offset: None,
+            pass: None,
+        })
     }
 
     /// Looks for an earlier copy of a request with these stamps. The lookup waits in the same queue as appends. So it
@@ -328,8 +359,10 @@ impl AppendSlot {
         let (reply, result) = AppendReply::new(acks, self.admitted);
         self.place.send(Message::Append(Append {
             redirect: self.redirect,
+            is_in_order: self.is_in_order,
             known_partitions: self.known_partitions,
             expected_offset: self.expected_offset,
+            pass: self.pass,
             ..Append::new(payload, bytes, reply)
         }));
         PendingAppend::new(result)

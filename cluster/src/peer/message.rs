@@ -92,6 +92,8 @@ pub enum Kind {
     Group,
     /// A node calls the coordinator of transactions. Since cluster version 7.
     Transaction,
+    /// A member asks the controller how far the members have copied the metadata. Since cluster version 8.
+    Progress,
     /// A kind that only newer versions know.
     #[serde(other)]
     Unknown,

@@ -1,5 +1,6 @@
 //! The health of this node: the faults of its partitions, and the free space on its disk.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -80,6 +81,11 @@ impl PartitionRegistry {
         let (records, time) = lag.sample(ends, tokio::time::Instant::now());
         metrics::gauge!("tidegate_replica_lag_max_records").set(records as f64);
         metrics::gauge!("tidegate_replica_lag_max_seconds").set(time);
+    }
+
+    /// The data directory.
+    pub(crate) fn directory(&self) -> &Path {
+        self.store.root()
     }
 
     /// Measures the free disk space and sets the metrics. `None` if it cannot be measured.

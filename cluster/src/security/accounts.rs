@@ -186,7 +186,8 @@ impl Accounts {
         self.quotas.iter()
     }
 
-    pub(crate) fn quota(&self, principal: &Principal) -> Option<Rate> {
+    /// The quota that is set for this principal itself.
+    pub fn quota(&self, principal: &Principal) -> Option<Rate> {
         self.quotas.get(principal).copied()
     }
 

@@ -8,6 +8,7 @@ use std::ops::{BitAnd, BitOr, Not};
 
 use serde::{Deserialize, Serialize};
 pub use tidegate_types::acl::{Operation, PatternType, Permission, ResourceType, Template};
+use tidegate_types::{GroupId, TopicName};
 
 use super::principal::Principal;
 
@@ -94,6 +95,36 @@ impl<'n> Resource<'n> {
     pub const fn transactional_id(name: &'n str) -> Self {
         Self { resource_type: ResourceType::TransactionalId, name }
     }
+
+    /// # Errors
+    /// [`AclFault`] if no resource of its type has this operation or this name.
+    pub fn check(self, operation: Operation) -> Result<(), AclFault> {
+        let Self { resource_type, name } = self;
+        if !operation.applies_to(resource_type) {
+            return Err(fault("operation", "operation", format!("a {resource_type} has no operation '{operation}'")));
+        }
+        match resource_type {
+            _ if name == ANY_NAME => Ok(()),
+            ResourceType::Cluster => Err(fault("name", "name", "the cluster has no name")),
+            ResourceType::Topic => TopicName::new(name).map(drop).map_err(|why| fault("name", "topic-name", why)),
+            _ => GroupId::new(name).map(drop).map_err(|why| fault("name", "group-name", why)),
+        }
+    }
+}
+
+/// Why an ACL cannot exist.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AclFault {
+    /// The field of the ACL.
+    pub field: &'static str,
+    /// The name of the rule.
+    pub rule: &'static str,
+    /// A sentence.
+    pub detail: String,
+}
+
+fn fault(field: &'static str, rule: &'static str, detail: impl fmt::Display) -> AclFault {
+    AclFault { field, rule, detail: detail.to_string() }
 }
 
 impl fmt::Display for Resource<'_> {
@@ -126,6 +157,16 @@ pub struct Acl {
 }
 
 impl Acl {
+    /// # Errors
+    /// [`AclFault`] if it can match nothing.
+    pub fn check(&self) -> Result<(), AclFault> {
+        Resource { resource_type: self.resource_type, name: &self.name }.check(self.operation)?;
+        if self.name == ANY_NAME && self.pattern_type == PatternType::Prefixed {
+            return Err(fault("pattern_type", "pattern", "'*' means all names only as a literal"));
+        }
+        Ok(())
+    }
+
     /// The operations that it allows or denies. A topic that may not be described cannot be used at all.
     pub(crate) fn operations(&self) -> Operations {
         match (self.permission, self.operation, self.resource_type) {

@@ -5,7 +5,7 @@
 
 use std::net::IpAddr;
 
-use tidegate_types::Timestamp;
+use tidegate_types::{Timestamp, TopicName};
 
 use super::accounts::Accounts;
 use super::acl::{Acl, Operation, Operations, Permission, Resource, ResourceType};
@@ -164,7 +164,7 @@ impl Subject {
     }
 
     fn is_hidden(&self, accounts: &Accounts, resource: Resource<'_>) -> bool {
-        let is_internal = resource.resource_type == ResourceType::Topic && resource.name.starts_with("__");
+        let is_internal = resource.resource_type == ResourceType::Topic && TopicName::is_reserved(resource.name);
         is_internal && !self.operations(accounts, Resource::CLUSTER).has(Operation::Describe)
     }
 

@@ -21,10 +21,41 @@ pub struct Password {
     server_key: [u8; 32],
 }
 
+/// How a password was hashed.
+#[derive(Debug, Clone, Copy)]
+pub struct ScramParameters {
+    /// The salt of PBKDF2.
+    pub salt: Salt,
+    /// Its iterations.
+    pub iterations: u32,
+}
+
 impl Password {
     /// What the password of an unknown user is compared with, so that the check takes as long as for a known one.
-    pub(crate) const UNKNOWN: Self =
-        Self { salt: [0; 16], iterations: ITERATIONS, stored_key: [0; 32], server_key: [0; 32] };
+    pub(crate) const fn unknown(salt: Salt) -> Self {
+        Self { salt, iterations: ITERATIONS, stored_key: [0; 32], server_key: [0; 32] }
+    }
+
+    /// How it was hashed.
+    pub fn parameters(&self) -> ScramParameters {
+        ScramParameters { salt: self.salt, iterations: self.iterations.get() }
+    }
+
+    /// The stored key that a client's proof for the messages `signed` stands for.
+    pub(crate) fn key_of_proof(&self, signed: &str, mut proof: [u8; 32]) -> [u8; 32] {
+        let signature = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &self.stored_key), signed.as_bytes());
+        proof.iter_mut().zip(signature.as_ref()).for_each(|(byte, mask)| *byte ^= mask);
+        sha256(&proof)
+    }
+
+    pub(crate) fn has_key(&self, stored_key: &[u8; 32]) -> bool {
+        self.stored_key == *stored_key
+    }
+
+    /// Proves to a client that the node has its password.
+    pub(crate) fn sign(&self, signed: &str) -> Vec<u8> {
+        hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &self.server_key), signed.as_bytes()).as_ref().to_vec()
+    }
 
     /// Hashes a password. This takes milliseconds.
     pub(crate) fn new(text: &str, salt: Salt) -> Self {

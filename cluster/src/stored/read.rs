@@ -56,6 +56,16 @@ pub(crate) enum Found<T> {
     Trimmed,
 }
 
+impl From<Located> for Found<FileRanges> {
+    fn from(located: Located) -> Self {
+        match located {
+            Located::Ranges { ranges, next_offset } => Self::Batches(FileRanges::new(ranges), next_offset),
+            Located::WouldBlock => Self::WouldBlock,
+            Located::Trimmed => Self::Trimmed,
+        }
+    }
+}
+
 impl Batches for Bytes {
     fn memory(bytes: usize) -> usize {
         bytes
@@ -101,11 +111,7 @@ impl Batches for FileRanges {
             Isolation::Committed => reader.locate_committed(range.from, range.to, range.max_bytes, mode)?,
             Isolation::Uncommitted => reader.locate(range.from, range.to, range.max_bytes, mode)?,
         };
-        Ok(match found {
-            Located::Ranges { ranges, next_offset } => Found::Batches(Self::new(ranges), next_offset),
-            Located::WouldBlock => Found::WouldBlock,
-            Located::Trimmed => Found::Trimmed,
-        })
+        Ok(found.into())
     }
 
     fn of_memory(_batches: Bytes) -> Option<Self> {
@@ -156,11 +162,25 @@ pub(crate) async fn read<T: Batches>(
 
 /// As [`read`], for a caller that limits its memory itself.
 pub(crate) async fn find<T: Batches>(reader: &LogReader, range: ReadRange) -> Result<Option<(T, Offset)>, Error> {
-    let mut found = T::find(reader, range, ReadMode::Cached)?;
+    find_with(reader, move |reader, mode| T::find(reader, range, mode)).await
+}
+
+/// As [`find`], for the batches of [`LogReader::locate_records`].
+pub(crate) async fn find_records(reader: &LogReader, range: ReadRange) -> Result<Option<(FileRanges, Offset)>, Error> {
+    let ReadRange { from, to, max_bytes, isolation } = range;
+    find_with(reader, move |reader, mode| reader.locate_records(from..to, max_bytes, isolation, mode).map(Found::from))
+        .await
+}
+
+async fn find_with<T: Batches>(
+    reader: &LogReader,
+    find: impl Fn(&LogReader, ReadMode) -> Result<Found<T>, tidegate_storage::Error> + Send + 'static,
+) -> Result<Option<(T, Offset)>, Error> {
+    let mut found = find(reader, ReadMode::Cached)?;
     if matches!(found, Found::WouldBlock) {
         metrics::counter!("tidegate_cold_reads_total").increment(1);
         let reader = reader.clone();
-        found = blocking(move || T::find(&reader, range, ReadMode::Blocking)).await?;
+        found = blocking(move || find(&reader, ReadMode::Blocking)).await?;
     }
     match found {
         Found::Batches(batches, next_offset) => Ok(Some((batches, next_offset))),

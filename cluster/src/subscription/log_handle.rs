@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use tidegate_storage::Isolation;
-use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
+use tidegate_types::{Encoding, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 
 use super::changes::PartitionChanges;
 use super::context::FetchContext;
@@ -141,6 +141,11 @@ impl LogHandle {
         is_compacted && image.cluster_version >= version::OWNERS
     }
 
+    /// The topic's current `value.encoding`.
+    pub fn value_encoding(&self) -> Encoding {
+        self.context.metadata.borrow().image.value_encoding(&self.id().topic)
+    }
+
     /// The end of the hole that has `offset`, else `offset`.
     pub fn after_hole(&self, offset: Offset) -> Offset {
         let hole = self.history.holes(self.version.partition, offset).first();
@@ -246,6 +251,16 @@ impl LogChanges {
     /// Reports changes of `log` under `index` from now on.
     pub fn add(&mut self, index: usize, log: &LogHandle) {
         self.0.add(index, &log.partition);
+    }
+
+    /// As [`LogChanges::add`].
+    pub(crate) fn add_log(&mut self, index: usize, log: &Log) {
+        self.0.add(index, log);
+    }
+
+    /// As [`LogChanges::poll_next`], without waiting.
+    pub(crate) fn next_now(&mut self) -> Option<(usize, bool)> {
+        self.0.next_now().map(|change| (change.index, change.is_closed))
     }
 
     /// The index of the next log that has changed, and whether it was closed.

@@ -11,6 +11,7 @@ use tidegate_types::{
     GroupId, LeaderEpoch, NodeId, Offset, Outcome, ProducerEpoch, Timestamp, TopicPartition, TransactionId,
     TransactionalId,
 };
+use tokio::time::Instant;
 
 use crate::error::AbortReason;
 use crate::forward::PartitionRef;
@@ -37,7 +38,15 @@ pub(crate) enum Call {
     /// Gives a name a new holder, if `follows` is the epoch of its present one. Otherwise it returns `Holder`.
     Claim { name: TransactionalId, owner: Option<Principal>, follows: Option<i64> },
     /// A call for one of Kafka's clients.
-    Kafka { name: TransactionalId, call: KafkaCall },
+    Kafka {
+        name: TransactionalId,
+        call: KafkaCall,
+        /// Only for a request that the client has sent to its coordinator.
+        #[serde(skip)]
+        connection: Option<ClientConnection>,
+    },
+    /// Returns `Names` with this name, or with all. Since cluster version 8.
+    Names { only: Option<TransactionalId> },
     /// Returns those that will never commit.
     FindOrphans { open: Vec<OpenInPartition> },
     /// Returns `Described` with one transaction.
@@ -67,17 +76,36 @@ impl Call {
     }
 }
 
-/// A call for a client that knows its producer id and epoch. Each returns `Producer`, with those for its next call.
+/// A call for a client that knows its producer id and epoch. It returns `Producer`, with those for the next call.
+/// Since cluster version 8.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum KafkaCall {
-    /// Fences the earlier holders of the name.
-    Init { owner: Option<Principal>, timeout: Duration },
+    /// Fences the earlier holders of the name. A holder that recovers from an error has `presented`.
+    Init { owner: Option<Principal>, timeout: Duration, presented: Option<ProducerEpoch> },
     /// Comes before the first batch in these partitions, and begins a transaction if none is open.
-    Add { producer: ProducerEpoch, partitions: Vec<PartitionRef> },
-    /// A client that keeps its epoch needs `first_offsets`: where the transaction has begun in each partition that has
-    /// a batch of it.
-    End { producer: ProducerEpoch, outcome: Outcome, first_offsets: Option<Vec<(PartitionRef, Offset)>> },
+    Add { producer: ProducerEpoch, partitions: Vec<PartitionRef>, group: Option<GroupId> },
+    /// Checks that the open transaction has these partitions.
+    Verify { producer: ProducerEpoch, partitions: Vec<PartitionRef> },
+    /// A client that keeps its epoch gets `Seal`, unless `sealed` is the result of the latest one.
+    End { producer: ProducerEpoch, outcome: Outcome, keeps_epoch: bool, sealed: Option<Sealed> },
+}
+
+/// The result of [`Reply::Seal`].
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Sealed {
+    pub(crate) round: u64,
+    /// Where the transaction has begun, in each partition that has a batch of it.
+    pub(crate) first_offsets: Vec<(PartitionRef, Offset)>,
+}
+
+/// The connection of one of Kafka's clients to this node.
+#[derive(Debug, Clone, Copy)]
+pub struct ClientConnection {
+    /// No other connection of the node has this number.
+    pub number: u64,
+    /// When the node has accepted it.
+    pub accepted_at: Instant,
 }
 
 /// The reply to a [`Call`].
@@ -99,6 +127,12 @@ pub(crate) enum Reply {
         epoch: i64,
     },
     Producer(ProducerEpoch),
+    /// The caller has to seal these partitions, and to repeat its call with the result.
+    Seal {
+        round: u64,
+        partitions: Vec<PartitionRef>,
+    },
+    Names(Vec<NameDescription>),
     Orphans {
         orphans: Vec<OpenInPartition>,
         coordinator_epoch: LeaderEpoch,
@@ -299,6 +333,23 @@ pub struct TransactionDescription {
     pub partitions: Vec<TransactionPartition>,
     /// The groups whose offsets it commits.
     pub groups: Vec<GroupId>,
+}
+
+/// A transactional id with its last transaction.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NameDescription {
+    /// The name.
+    pub name: TransactionalId,
+    /// The id and epoch of its open transaction, or of the next one.
+    pub producer: ProducerEpoch,
+    /// The timeout of its transactions.
+    pub timeout: Duration,
+    /// The state of the transaction; `None` if the holder has begun none.
+    pub state: Option<TransactionState>,
+    /// The begin of the transaction.
+    pub begun_at: Option<Timestamp>,
+    /// The partitions of an unfinished transaction, in their order. Those of `__consumer_offsets` are among them.
+    pub partitions: Vec<TopicPartition>,
 }
 
 /// A partition of a transaction.

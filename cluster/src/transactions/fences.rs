@@ -1,5 +1,5 @@
-//! Which fenced nodes may still answer readers. A node that is cut off does not learn that it is replaced, and serves
-//! its old log for the rest of its lease. No lease is renewed after the fence, or is longer than a session.
+//! Which fenced nodes may still answer readers. A node that refuses connections is fenced before its lease has ended,
+//! and may be running behind a firewall. No lease is renewed after the fence, or is longer than a session.
 
 use std::collections::BTreeMap;
 

@@ -9,6 +9,7 @@
 //! | 10,001 | the holder: i64 epoch (0 for a slot, −1 for Kafka's clients), user |
 //! | 10,002 | the transaction: i16 epoch, user, i8 reason of the abort (−1 for none), i32 steps, i8 flags |
 //! | 10,003 | for each partition: the id of its topic, i64 first offset and i64 end of the records (−1 for none) |
+//! | 10,004 | i64 and i16: the id and epoch that a client has given up for these. Since cluster version 8 |
 
 use std::time::Duration;
 
@@ -42,6 +43,7 @@ const KEY_TAG: usize = 10_000;
 const HOLDER_TAG: usize = 10_001;
 const TRANSACTION_TAG: usize = 10_002;
 const PARTITIONS_TAG: usize = 10_003;
+const REPLACED_TAG: usize = 10_004;
 
 const SINGLE_REQUEST_FLAG: i8 = 1;
 const UNSYNCED_FLAG: i8 = 2;
@@ -122,6 +124,12 @@ fn encode_tags(producer: &Producer, stored: ProducerEpoch) -> Vec<(usize, Vec<u8
         });
         field.compact_string(producer.owner.as_ref().map(Principal::name));
     });
+    if let Some(replaced) = producer.replaced {
+        add(REPLACED_TAG, &|field| {
+            field.i64(replaced.id);
+            field.i16(replaced.epoch);
+        });
+    }
     let Some(transaction) = &producer.transaction else { return tags };
 
     for (tag, id) in [(PREVIOUS_ID_TAG, transaction.id.producer.id), (NEXT_ID_TAG, producer.current.id)] {
@@ -223,6 +231,7 @@ fn decode_tag(
         PREVIOUS_ID_TAG => transaction.id.producer.id = field.i64()?,
         NEXT_ID_TAG => producer.current = ProducerEpoch { id: field.i64()?, epoch: 0 },
         CLIENT_VERSION_TAG => transaction.keeps_epoch = field.i16()? < 2,
+        REPLACED_TAG => producer.replaced = Some(ProducerEpoch { id: field.i64()?, epoch: field.i16()? }),
         KEY_TAG => {
             transaction.key = Some(RequestKey { id: field.i64()?, content: field.i32()? });
             transaction.results = field.compact_string()?.unwrap_or_default().into();

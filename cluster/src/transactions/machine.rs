@@ -73,6 +73,10 @@ impl StateMachine for TransactionCoordinator {
         (record.key.clone(), record.value.clone())
     }
 
+    fn large_bytes(record: &LogRecord) -> usize {
+        record.value.as_ref().map_or(0, Vec::len)
+    }
+
     fn replay(&mut self, _: &BatchHeader, record: &Record<'_>) -> Result<(), WireError> {
         self.transactions.replay(record.key.unwrap_or_default(), record.value)
     }

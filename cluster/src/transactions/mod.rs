@@ -30,10 +30,12 @@ mod producers;
 mod state;
 
 pub(crate) use self::calls::{
-    Access, Begin, Call, Ended, OpenInPartition, OwnerUsage, PlannedBatch, PlannedOffsets, Reply, RequestKey, Write,
-    Written,
+    Access, Begin, Call, Ended, KafkaCall, OpenInPartition, OwnerUsage, PlannedBatch, PlannedOffsets, Reply,
+    RequestKey, Sealed, Write, Written,
 };
-pub use self::calls::{NamedProducer, TransactionDescription, TransactionPartition, TransactionState};
+pub use self::calls::{
+    ClientConnection, NameDescription, NamedProducer, TransactionDescription, TransactionPartition, TransactionState,
+};
 pub(crate) use self::keys::WINDOW;
 pub(crate) use self::machine::{TRANSACTIONS_TOPIC, TransactionCoordinator};
 pub(crate) use self::markers::MarkerSender;

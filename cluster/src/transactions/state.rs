@@ -8,7 +8,9 @@ use tidegate_types::topic_config::Durability;
 use tidegate_types::{GroupId, Offset, Outcome, ProducerEpoch, Timestamp, TransactionId, TransactionalId};
 use tokio::time::Instant;
 
-use super::calls::{Ended, RequestKey, TransactionDescription, TransactionPartition, TransactionState, Write, Written};
+use super::calls::{
+    Ended, NameDescription, RequestKey, TransactionDescription, TransactionPartition, TransactionState, Write, Written,
+};
 use crate::error::AbortReason;
 use crate::forward::PartitionRef;
 use crate::security::principal::Principal;
@@ -46,6 +48,18 @@ pub(super) struct Producer {
     pub(super) timeout: Duration,
     pub(super) updated_at: Timestamp,
     pub(super) transaction: Option<Transaction>,
+    /// What one of Kafka's clients has presented to get `current`, until its next transaction. It may ask again.
+    pub(super) replaced: Option<ProducerEpoch>,
+    /// It is not recorded.
+    pub(super) last_request: Option<LastRequest>,
+}
+
+/// The last request with which one of Kafka's clients has begun or extended a transaction.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct LastRequest {
+    /// The number of its connection; `None` if an earlier coordinator has got it.
+    pub(super) connection: Option<u64>,
+    pub(super) not_after: Instant,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,6 +85,8 @@ pub(super) struct Transaction {
     pub(super) reason: Option<AbortReason>,
     /// Whether the next transaction has the same epoch, as with Kafka's clients before KIP-890.
     pub(super) keeps_epoch: bool,
+    /// The round in which its partitions are sealed, unless one has asked for a pass since. It is not recorded.
+    pub(super) seal_round: Option<u64>,
     /// Those of `__consumer_offsets` too.
     pub(super) partitions: BTreeMap<PartitionRef, Participant>,
     pub(super) groups: BTreeSet<GroupId>,
@@ -104,6 +120,8 @@ impl Producer {
             timeout: Duration::ZERO,
             updated_at: Timestamp::default(),
             transaction: None,
+            replaced: None,
+            last_request: None,
         }
     }
 
@@ -141,16 +159,25 @@ impl Producer {
         })
     }
 
+    /// `None` for a slot.
+    pub(super) fn describe_name(&self, name: &TransactionalId) -> Option<NameDescription> {
+        let last = self.transaction.as_ref();
+        (self.holder != Holder::Slot).then(|| NameDescription {
+            name: name.clone(),
+            producer: self.current,
+            timeout: self.timeout,
+            state: last.map(Transaction::state),
+            begun_at: last.map(|last| last.id.begun_at),
+            partitions: last.iter().flat_map(|last| last.partitions.keys()).map(PartitionRef::name).collect(),
+        })
+    }
+
     /// Describes the transaction that is open or ending.
     pub(super) fn describe(&self, name: &TransactionalId, wall: Timestamp) -> Option<TransactionDescription> {
         let transaction = self.unfinished()?;
         let with_records = transaction.partitions.iter().filter(|(of, _)| !of.topic.is_internal());
         Some(TransactionDescription {
-            state: match (transaction.phase, transaction.outcome()) {
-                (Phase::Open, _) => TransactionState::Open,
-                (_, Outcome::Commit) => TransactionState::Committing,
-                (_, Outcome::Abort) => TransactionState::Aborting,
-            },
+            state: transaction.state(),
             expires_at: self.open().map(|open| open.id.begun_at.after(self.timeout)),
             partitions: with_records
                 .map(|(of, written)| TransactionPartition { partition: of.name(), first_offset: written.first_offset })
@@ -209,6 +236,7 @@ impl Transaction {
             deadline: None,
             reason: None,
             keeps_epoch: false,
+            seal_round: None,
             partitions: BTreeMap::new(),
             groups: BTreeSet::new(),
             steps: 0,
@@ -223,6 +251,16 @@ impl Transaction {
 
     pub(super) fn outcome(&self) -> Outcome {
         self.reason.map_or(Outcome::Commit, |_| Outcome::Abort)
+    }
+
+    fn state(&self) -> TransactionState {
+        match (self.phase, self.outcome()) {
+            (Phase::Open, _) => TransactionState::Open,
+            (Phase::Ending, Outcome::Commit) => TransactionState::Committing,
+            (Phase::Ending, Outcome::Abort) => TransactionState::Aborting,
+            (Phase::Ended, Outcome::Commit) => TransactionState::Committed,
+            (Phase::Ended, Outcome::Abort) => TransactionState::Aborted,
+        }
     }
 
     pub(super) fn bytes(&self) -> usize {

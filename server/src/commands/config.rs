@@ -25,6 +25,9 @@ pub(crate) struct NodeArguments {
     /// Address to listen on, as host:port; port 0 selects a free port (listeners)
     #[arg(long, value_name = "ADDR")]
     listen: Option<String>,
+    /// Address to listen on for Kafka's clients, as host:port (listeners)
+    #[arg(long, value_name = "ADDR")]
+    kafka_listen: Option<String>,
     /// The node's id, unique in its cluster (node.id)
     #[arg(long, value_name = "ID")]
     node_id: Option<String>,
@@ -61,6 +64,7 @@ impl NodeArguments {
             .listen
             .iter()
             .cloned()
+            .chain(self.kafka_listen.iter().map(|address| format!("KAFKA://{address}")))
             .chain(self.peer_listen.iter().map(|address| format!("PEER://{address}")))
             .collect();
         let named = [
@@ -179,11 +183,11 @@ mod tests {
     #[test]
     fn every_flag_has_its_variable() {
         let command = NodeArguments::augment_args(clap::Command::new("serve"));
-        // `--peer-listen` sets a part of `listeners`.
+        // `--peer-listen` and `--kafka-listen` set a part of `listeners`.
         let flags: Vec<_> = command
             .get_arguments()
             .filter_map(clap::Arg::get_long)
-            .filter(|flag| !matches!(*flag, "config" | "set" | "peer-listen"))
+            .filter(|flag| !matches!(*flag, "config" | "set" | "peer-listen" | "kafka-listen"))
             .collect();
         assert!(flags.len() >= 5, "{flags:?}");
         for flag in flags {

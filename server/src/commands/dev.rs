@@ -25,8 +25,10 @@ use crate::start::random_uuid;
 
 /// The distance between the ports of a node's client listener and its peer listener.
 const PEER_PORT_OFFSET: u16 = 10;
+/// The distance between the ports of a node's client listener and its Kafka listener.
+const KAFKA_PORT_OFFSET: u16 = 2 * PEER_PORT_OFFSET;
 /// The highest client port of node 1 that leaves room for all other ports.
-const FIRST_PORT_MAX: u16 = u16::MAX - 2 * PEER_PORT_OFFSET;
+const FIRST_PORT_MAX: u16 = u16::MAX - KAFKA_PORT_OFFSET - PEER_PORT_OFFSET;
 /// The time between two looks at the nodes.
 const INTERVAL: Duration = Duration::from_millis(100);
 /// Looks between two updates of the status view.
@@ -42,7 +44,7 @@ pub(crate) struct DevArguments {
     /// The number of nodes
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=i64::from(PEER_PORT_OFFSET)))]
     nodes: u16,
-    /// The client port of node 1; the next nodes have the next ports, and each peer port is 10 higher
+    /// The client port of node 1; the next nodes have the next ports. Each peer port is 10 higher, each Kafka port 20
     #[arg(long, default_value_t = 8080, value_parser = clap::value_parser!(u16).range(1..=i64::from(FIRST_PORT_MAX)))]
     port: u16,
     /// The folder for the configurations and the data of all nodes
@@ -156,8 +158,10 @@ fn configuration(arguments: &DevArguments, id: u16, root: &Path) -> String {
     let peer = |id: u16| format!("127.0.0.1:{}", arguments.port + id - 1 + PEER_PORT_OFFSET);
     let path = |path: &str| root.join(path).to_string_lossy().into_owned();
     let founders: Vec<_> = (1..=arguments.nodes).map(|id| format!("{id}@{}", peer(id))).collect();
+    let port = arguments.port + id - 1;
+    let kafka_port = port + KAFKA_PORT_OFFSET;
     let texts = [
-        ("listeners", format!("CLIENT://127.0.0.1:{},PEER://{}", arguments.port + id - 1, peer(id))),
+        ("listeners", format!("CLIENT://127.0.0.1:{port},PEER://{},KAFKA://127.0.0.1:{kafka_port}", peer(id))),
         ("controller.quorum.voters", founders.join(",")),
         ("cluster.secret.file", path("secret")),
         ("log.dirs", path(&format!("{id}/data"))),
@@ -202,7 +206,10 @@ async fn watch(nodes: &mut [NodeProcess], output: &Output) -> Result<(), Failure
     }
     for node in nodes.iter_mut() {
         node.was_ready = true;
-        output.text(&format!("node {}  {}  {}", node.id, node.url, node.folder.display()))?;
+        // The file of an earlier release has no Kafka listener.
+        let kafka = load_file(&node.folder.join("node.toml")).ok().and_then(|loaded| loaded.config.kafka);
+        let kafka = kafka.map(|kafka| format!("  kafka {}", kafka.address)).unwrap_or_default();
+        output.text(&format!("node {}  {}{kafka}  {}", node.id, node.url, node.folder.display()))?;
     }
     output.text("ready")?;
     let mut rows = 0;

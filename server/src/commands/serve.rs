@@ -71,7 +71,13 @@ async fn serve(config: &Config, output: &Output) -> Result<(), Failure> {
 fn with_advice(error: &StartError, config: &Config) -> String {
     match error {
         StartError::Listen { address, source } => {
-            let flag = if *address == config.listener { "--listen" } else { "--peer-listen" };
+            let flag = if *address == config.listener {
+                "--listen"
+            } else if config.kafka.as_ref().is_some_and(|kafka| kafka.address == *address) {
+                "--kafka-listen"
+            } else {
+                "--peer-listen"
+            };
             let advice = match source.kind() {
                 ErrorKind::AddrInUse => {
                     "\n  another program uses this port, perhaps a node: stop it, or choose another port with --listen"
@@ -102,7 +108,9 @@ fn greet(config: &Config, node: &Node, output: &Output) {
         None if config.access.auth.is_some() => Credentials::Existing,
         None => Credentials::None,
     };
-    if output.text(&banner::text(env!("CARGO_PKG_VERSION"), &config.data_dir, &node.base_url(), credentials)).is_err() {
+    let text =
+        banner::text(env!("CARGO_PKG_VERSION"), &config.data_dir, &node.base_url(), node.kafka_address(), credentials);
+    if output.text(&text).is_err() {
         tracing::warn!("the greeting could not be written to standard output");
     }
 }

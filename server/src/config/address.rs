@@ -28,6 +28,16 @@ impl Address {
         Ok(Self { host: bare.to_owned(), port })
     }
 
+    /// Checks an address that clients are told to use.
+    pub(super) fn into_advertised(self) -> Result<Self, String> {
+        if self.is_unspecified() || self.port == 0 {
+            return Err(format!(
+                "advertised.listeners: clients cannot connect to '{self}'; it needs a host and a port"
+            ));
+        }
+        Ok(self)
+    }
+
     fn ip(&self) -> Option<IpAddr> {
         self.host.parse().ok()
     }
@@ -58,6 +68,7 @@ impl fmt::Display for Address {
 pub(super) struct Listeners {
     pub(super) client: Option<Address>,
     pub(super) peer: Option<Address>,
+    pub(super) kafka: Option<Address>,
 }
 
 impl Listeners {
@@ -68,13 +79,15 @@ impl Listeners {
             let (kind, place, address) = match entry.split_once("://") {
                 None => ("client", &mut found.client, entry),
                 Some((name, address)) if name.eq_ignore_ascii_case("CLIENT") => ("client", &mut found.client, address),
+                Some((name, address)) if name.eq_ignore_ascii_case("KAFKA") => ("Kafka", &mut found.kafka, address),
                 // `CONTROLLER` is Kafka's usual name.
                 Some((name, address)) if ["PEER", "CONTROLLER"].iter().any(|peer| name.eq_ignore_ascii_case(peer)) => {
                     ("peer", &mut found.peer, address)
                 }
                 Some((name, _)) => {
                     return Err(format!(
-                        "there is no listener '{name}'; write CLIENT://host:port for HTTP, or PEER://host:port for other nodes"
+                        "there is no listener '{name}'; write CLIENT://host:port for HTTP, KAFKA://host:port for Kafka's \
+                         clients, or PEER://host:port for other nodes"
                     ));
                 }
             };

@@ -7,7 +7,6 @@ use tidegate_cluster::Principal;
 use tidegate_cluster::security::TokenSecret;
 use tidegate_storage::io::read_config_file;
 
-use super::address::Address;
 use super::peers::PeerConfig;
 use super::values::Values;
 
@@ -25,10 +24,11 @@ pub struct AccessConfig {
 }
 
 impl AccessConfig {
-    pub(super) fn of(values: &Values<'_>, listener: &Address, peers: Option<&PeerConfig>) -> Result<Self, String> {
+    /// `is_local` says that only this machine can reach the listeners for clients.
+    pub(super) fn of(values: &Values<'_>, is_local: bool, peers: Option<&PeerConfig>) -> Result<Self, String> {
         let is_required = match (values.text("auth.required") == "true", values.text("insecure.listen") == "true") {
             (true, true) => return Err("auth.required and insecure.listen contradict each other".to_owned()),
-            (is_required, is_insecure) => is_required || !(is_insecure || listener.is_loopback()),
+            (is_required, is_insecure) => is_required || !(is_insecure || is_local),
         };
         if is_required && peers.is_some_and(|peers| peers.secret.is_none()) {
             return Err(

@@ -13,13 +13,14 @@
 //! node are stored when a new cluster starts for the first time.
 //!
 //! Listeners have Kafka's key and format: `listeners=CLIENT://127.0.0.1:8080`. A bare `host:port` is the client
-//! listener. `PEER://` is the listener for other nodes. `advertised.listeners` has the addresses that the node gives to
-//! clients and other nodes.
+//! listener. `PEER://` is the listener for other nodes, and `KAFKA://` that for Kafka's clients. `advertised.listeners`
+//! has the addresses that the node gives to clients and other nodes.
 
 mod address;
 mod auth;
 mod definition;
 mod issuers;
+mod kafka;
 mod peers;
 mod properties;
 mod setting;
@@ -40,6 +41,7 @@ use address::Listeners;
 pub use auth::AccessConfig;
 pub use definition::{DEFINITIONS, Definition, Kind};
 pub use issuers::ISSUER_DEFINITIONS;
+pub use kafka::KafkaListener;
 pub use peers::{PeerConfig, Secret};
 pub use setting::{ClusterSetting, Setting, Source};
 pub use source::{Flag, Inputs, load};
@@ -64,11 +66,13 @@ pub struct Config {
     pub listener: Address,
     /// The address that clients are told to use; `None` means the listener's.
     pub advertised: Option<Address>,
+    /// The listener for Kafka's clients, if the node has one.
+    pub kafka: Option<KafkaListener>,
     /// Who may call the node.
     pub access: AccessConfig,
     /// How the node talks to other nodes; `None` if it is alone.
     pub peers: Option<PeerConfig>,
-    /// The TLS of both listeners.
+    /// The TLS of all listeners.
     pub tls: TlsConfig,
     /// What the node does.
     pub roles: Roles,
@@ -152,6 +156,7 @@ impl Config {
         let mut problems = Vec::from_iter(check_limits(&limits).err());
         let issuers = issuers::read(settings).map_err(|problem| problems.push(problem)).unwrap_or_default();
         let tls = TlsConfig::of(&values).map_err(|problem| problems.push(problem)).unwrap_or_default();
+        let kafka = KafkaListener::of(&values, settings).map_err(|problem| problems.push(problem)).unwrap_or_default();
         let peers = PeerConfig::of(&values);
         let roles = peers::roles(&values);
         let cluster_id = peers::cluster_id(&values);
@@ -165,12 +170,14 @@ impl Config {
             );
             return Err(ConfigError { problems });
         };
+        let is_local = listener.is_loopback() && kafka.as_ref().is_none_or(|kafka| kafka.address.is_loopback());
         Ok(Self {
             node_id: NodeId::new(values.number("node.id")),
             listener: listener.clone(),
-            access: AccessConfig::of(&values, listener, peers.as_ref())
+            access: AccessConfig::of(&values, is_local, peers.as_ref())
                 .map_err(|problem| ConfigError { problems: vec![problem] })?,
             advertised: advertised.clone(),
+            kafka,
             peers: peers.clone(),
             tls,
             roles: *roles,
@@ -205,18 +212,14 @@ impl Config {
 
 fn client_listener(values: &Values<'_>) -> Result<Address, String> {
     let listeners = Listeners::parse(values.text("listeners")).map_err(|reason| format!("listeners: {reason}"))?;
-    let default = listeners.peer.map(|_| Address { host: "127.0.0.1".to_owned(), port: 8080 });
+    let default = listeners.peer.or(listeners.kafka).map(|_| Address { host: "127.0.0.1".to_owned(), port: 8080 });
     listeners.client.or(default).ok_or_else(|| "listeners: no listener is given".to_owned())
 }
 
 fn advertised(values: &Values<'_>) -> Result<Option<Address>, String> {
     let listeners = Listeners::parse(values.text("advertised.listeners"))
         .map_err(|reason| format!("advertised.listeners: {reason}"))?;
-    let Some(address) = listeners.client else { return Ok(None) };
-    if address.is_unspecified() || address.port == 0 {
-        return Err(format!("advertised.listeners: clients cannot connect to '{address}'; it needs a host and a port"));
-    }
-    Ok(Some(address))
+    listeners.client.map(Address::into_advertised).transpose()
 }
 
 fn data_dir(values: &Values<'_>) -> Result<PathBuf, String> {

@@ -224,6 +224,8 @@ fn unsupported_values() {
         ("listeners", "PLAINTEXT://:9092", "there is no listener 'PLAINTEXT'"),
         ("listeners", "CLIENT://127.0.0.1:1,CLIENT://127.0.0.1:2", "one client listener"),
         ("listeners", "PEER://127.0.0.1:1,CONTROLLER://127.0.0.1:2", "one peer listener"),
+        ("listeners", "KAFKA://127.0.0.1:1,kafka://127.0.0.1:2", "one Kafka listener"),
+        ("advertised.listeners", "KAFKA://:9092", "clients cannot connect"),
         ("listeners", "PEER://0.0.0.0:8081", "need a secret"),
         ("cluster.secret", "short", "at least 16 characters"),
         ("cluster.secret.file", "/nowhere/secret", "No such file"),
@@ -378,4 +380,19 @@ fn mistakes() {
     }
     let twice = problem(from_set(&[("auth.jwt.b.issuer", "https://id.example.org"), ("auth.jwt.b.audience", "a")]));
     assert_eq!(twice, "auth.jwt.corp.issuer: auth.jwt.b.issuer has the same value");
+}
+
+/// A node has a Kafka listener if it is given one, or no listener at all. Beyond loopback, clients need credentials.
+#[test]
+fn kafka_listener() {
+    let default = from_flags(&[]).unwrap().config.kafka.unwrap();
+    assert!(default.is_default && default.address.to_string() == "127.0.0.1:9092");
+
+    let with = |listeners| from_flags(&[("--set", "listeners", listeners)]).unwrap().config;
+    assert_eq!(with("127.0.0.1:8080").kafka, None);
+    assert!(!with("KAFKA://127.0.0.1:9092").kafka.unwrap().is_default);
+    assert!(with("KAFKA://127.0.0.1:9092").access.auth.is_none() && with("KAFKA://:9092").access.auth.is_some());
+
+    let only_advertised = [("--set", "listeners", "127.0.0.1:1"), ("--set", "advertised.listeners", "KAFKA://h:1")];
+    assert!(problem(from_flags(&only_advertised)).contains("has no Kafka listener"));
 }

@@ -5,6 +5,7 @@
 //! aborts from the indexes, and reads the batches after the file's offset. If the file or an index is lost or wrong,
 //! the start reads the headers of the whole log.
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -89,8 +90,7 @@ impl PartitionLog {
             || !self.producer_files.stale_indexes.is_empty();
         let resumed = match saved.filter(|_| at >= first) {
             Some(saved) if saved.is_used() => self.with_aborts(saved, first)?,
-            Some(saved) if saved.end() == at => Some(saved),
-            Some(_) => Some(Transactions::starting_at(at)),
+            Some(_) => Some(self.without_transactions(first..at)?),
             None => None,
         };
 
@@ -104,6 +104,16 @@ impl PartitionLog {
             is_outdated: false,
             damage: None,
         })
+    }
+
+    /// The state after `offsets`, which have had no transaction. The file does not say where their records end.
+    fn without_transactions(&self, offsets: Range<Offset>) -> Result<Transactions, Error> {
+        let end = offsets.end;
+        match self.reader().find_records_end(offsets) {
+            // A damaged batch may have records. Its readers get the error.
+            Err(error) if error.is_damage() => Ok(Transactions::starting_at(end)),
+            records_end => Ok(Transactions::ending_with(records_end?..end)),
+        }
     }
 
     /// Adds the entries of the indexes from the segment at `first` on. `None` if an index is not as it was saved.

@@ -62,6 +62,21 @@ impl SharedIdempotencyKeys {
     }
 }
 
+/// A producer that numbers its records, as one partition knows it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ProducerDescription {
+    /// Its id and its latest epoch.
+    pub producer: ProducerEpoch,
+    /// The sequence of its last record in this epoch.
+    pub last_sequence: Option<i32>,
+    /// The timestamp of its last batch or marker, in ms.
+    pub last_timestamp: i64,
+    /// The coordinator's epoch in its last marker, or −1.
+    pub coordinator_epoch: i32,
+    /// The first offset of its open transaction.
+    pub open_from: Option<Offset>,
+}
+
 /// Whether the noted headers include all batches of a producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum HistoryCoverage {
@@ -213,6 +228,19 @@ impl ProducerState {
     /// The latest epoch of each producer.
     pub fn epochs(&self) -> Vec<tidegate_types::ProducerEpoch> {
         self.producers().map(|(id, entry)| tidegate_types::ProducerEpoch { id, epoch: entry.epoch }).collect()
+    }
+
+    /// Describes all producers, by id.
+    pub fn describe(&self) -> Vec<ProducerDescription> {
+        let transactions = self.transactions.read();
+        let describe = |(id, entry): (i64, &ProducerEntry)| ProducerDescription {
+            producer: ProducerEpoch { id, epoch: entry.epoch },
+            last_sequence: entry.last().map(|last| last.last_sequence),
+            last_timestamp: entry.last().map_or(entry.marker_timestamp, |last| last.timestamp),
+            coordinator_epoch: entry.coordinator_epoch,
+            open_from: transactions.open(id).map(|open| open.first_offset),
+        };
+        self.producers().map(describe).collect()
     }
 
     /// All idempotency keys, oldest first.

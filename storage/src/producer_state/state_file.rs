@@ -12,7 +12,6 @@
 //!
 //! A log that has had a transaction writes version 2, which has the [transactions](crate::transactions) before the
 //! first producer. Each producer then ends with `i32` coordinator epoch and `i64` timestamp of its last marker.
-//! Any other log writes version 3 while it ends with empty batches. That has their `u64` start and end in this place.
 
 use tidegate_types::producer_id::{ProducerId, sequences_behind};
 use tidegate_types::{Moment, Offset};
@@ -43,12 +42,7 @@ pub(crate) fn encode(producers: &ProducerState) -> Vec<u8> {
     let known = producers.sequences.sorted();
     let keys = producers.keys.read();
     let transactions = producers.transactions.read();
-    let empty = transactions.after_records();
-    let version: i16 = match (transactions.is_used(), empty.is_empty()) {
-        (false, true) => 1,
-        (true, _) => 2,
-        (false, false) => 3,
-    };
+    let version: i16 = if transactions.is_used() { 2 } else { 1 };
     bytes.extend_from_slice(&version.to_be_bytes());
     bytes.extend_from_slice(&[0; 4]);
     bytes.extend_from_slice(&keys.let_go().unwrap_or(-1).to_be_bytes());
@@ -57,8 +51,6 @@ pub(crate) fn encode(producers: &ProducerState) -> Vec<u8> {
     }
     if transactions.is_used() {
         transactions.encode(&mut bytes);
-    } else if version == 3 {
-        bytes.extend([empty.start, empty.end].iter().flat_map(|offset| offset.get().to_be_bytes()));
     }
     for (id, known) in known {
         bytes.extend_from_slice(&id.to_be_bytes());
@@ -92,7 +84,7 @@ pub(crate) fn decode(bytes: &[u8], rules: IdempotencyConfig, now: Moment) -> Opt
     let rest = &mut bytes.get(..)?;
     let version = i16::from_be_bytes(take(rest)?);
     let sum = u32::from_be_bytes(take(rest)?);
-    if !matches!(version, 1..=3) || sum != crc32c::crc32c(rest) {
+    if !matches!(version, 1 | 2) || sum != crc32c::crc32c(rest) {
         return None;
     }
     let let_go = i64::from_be_bytes(take(rest)?);
@@ -101,9 +93,6 @@ pub(crate) fn decode(bytes: &[u8], rules: IdempotencyConfig, now: Moment) -> Opt
     let mut producers = ProducerState::new(rules, now);
     if version == 2 {
         producers.set_transactions(Transactions::decode(rest)?);
-    } else if version == 3 {
-        let mut offset = || Offset::new(u64::from_be_bytes(take(rest)?));
-        producers.set_transactions(Transactions::ending_with(offset()?..offset()?));
     }
     for _ in 0..known {
         let (id, mut known) = producer(rest)?;

@@ -42,6 +42,11 @@ impl LogReader {
         self.shared.transactions.read().all_open().collect()
     }
 
+    /// The transaction of a producer id that has no marker in the log.
+    pub fn open_transaction(&self, producer_id: i64) -> Option<OpenTransaction> {
+        self.shared.transactions.read().open(producer_id)
+    }
+
     /// The aborted transactions that may have a batch in `offsets`, in the order of their markers. A reader asks
     /// before it reads the batches, because compaction removes both.
     pub fn aborted(&self, offsets: Range<Offset>) -> Vec<AbortedTransaction> {

@@ -16,6 +16,11 @@ impl LogReader {
         self.shared.epochs.load().entries().to_vec()
     }
 
+    /// The epoch in which `offset` was written; `None` before the first one.
+    pub fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
+        self.shared.epochs.load().at(offset)
+    }
+
     /// The time of the last append to the segment that has `offset`, if it is known.
     pub fn last_arrival(&self, offset: Offset) -> Option<Timestamp> {
         let segments = self.shared.segments.load();

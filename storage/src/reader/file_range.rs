@@ -8,6 +8,7 @@ use std::ops::{ControlFlow, Range};
 use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 
+use tidegate_types::limits::BATCH_HEADER_BYTES;
 use tidegate_types::{BatchError, BatchHeader, Offset};
 
 use super::LogReader;
@@ -59,9 +60,29 @@ impl FileRange {
         front
     }
 
+    /// Appends the bytes to `out` if all of them are in the page cache. Returns whether they are.
+    ///
+    /// # Errors
+    /// The system's.
+    pub fn read_cached(&self, out: &mut Vec<u8>) -> io::Result<bool> {
+        let before = out.len();
+        let length = usize::try_from(self.bytes).map_err(io::Error::other)?;
+        out.resize(before + length, 0);
+
+        let is_read = self.file.try_read_at(&mut out[before..], self.position).map(|read| read == Some(length));
+        if !matches!(is_read, Ok(true)) {
+            out.truncate(before);
+        }
+        is_read
+    }
+
+    pub(super) fn shares_file_with(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.file, &other.file)
+    }
+
     /// Adds `next` if it follows this range in the same file. Returns whether it does.
     pub(super) fn join(&mut self, next: &Self) -> bool {
-        let follows = Arc::ptr_eq(&self.file, &next.file) && self.position + self.bytes == next.position;
+        let follows = self.shares_file_with(next) && self.position + self.bytes == next.position;
         if follows {
             self.bytes += next.bytes;
         }
@@ -169,7 +190,7 @@ pub enum Located {
 /// The most segments in one result. Each keeps a file open until the client has read it.
 const RANGES_MAX: usize = 64;
 /// The most reads of headers if the caller may not wait. Usually one or two are needed at each end.
-const CACHED_WINDOWS_MAX: usize = 64;
+const CACHED_WINDOWS_MAX: usize = 160;
 
 /// The requested part of one segment: complete batches from byte `begin` to byte `end`.
 struct Part {
@@ -335,13 +356,26 @@ struct Headers<'a> {
     position: u64,
     window: Vec<u8>,
     windows: usize,
+    /// Whether the last batch would fill a window. Then only the next header is read.
+    are_batches_large: bool,
 }
 
 impl<'a> Headers<'a> {
     fn new(segment: &'a Segment, opened: &'a OpenSegment, mode: ReadMode) -> Self {
         let end = segment.bytes();
         let expected = ExpectedOffset::First(segment.base);
-        Self { segment, opened, expected, expected_at: 0, end, mode, position: 0, window: Vec::new(), windows: 0 }
+        Self {
+            segment,
+            opened,
+            expected,
+            expected_at: 0,
+            end,
+            mode,
+            position: 0,
+            window: Vec::new(),
+            windows: 0,
+            are_batches_large: false,
+        }
     }
 
     /// Continues at an index entry, and returns its position.
@@ -380,7 +414,8 @@ impl<'a> Headers<'a> {
             return Ok(None);
         }
         self.windows += 1;
-        self.window.resize(usize::try_from(SCAN_BYTES.min(self.end - position)).unwrap_or(0), 0);
+        let wanted = if self.are_batches_large { BATCH_HEADER_BYTES as u64 } else { SCAN_BYTES };
+        self.window.resize(usize::try_from(wanted.min(self.end - position)).unwrap_or(0), 0);
         self.position = position;
         if fill(self.segment, self.opened.file.as_ref(), &mut self.window, position, self.mode)?.is_none() {
             self.window.clear();
@@ -410,6 +445,7 @@ impl<'a> Headers<'a> {
         }
         self.expected = ExpectedOffset::First(header.last_offset().next());
         self.expected_at = after;
+        self.are_batches_large = after - position >= SCAN_BYTES;
         Ok(header)
     }
 }

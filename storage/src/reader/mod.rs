@@ -16,6 +16,7 @@ use crate::transactions::{AbortedBatches, AbortedList};
 mod committed;
 mod epochs;
 mod file_range;
+mod records;
 mod window;
 pub use committed::Isolation;
 pub use file_range::{FileRange, Located};

@@ -103,7 +103,8 @@ impl ActiveSegment {
         let max_timestamp = AtomicI64::new(i64::MIN);
         let body = Body::Active(Arc::clone(&opened));
         let arrivals = SharedArrivals::new(Arrivals::NONE);
-        let shared = Arc::new(Segment { base, path, bytes, max_timestamp, arrivals, body });
+        let dense_from = AtomicU64::new(base.get());
+        let shared = Arc::new(Segment { base, path, bytes, max_timestamp, dense_from, arrivals, body });
         let rule = IndexRule::new(index_interval_bytes);
         Self {
             shared,
@@ -134,6 +135,7 @@ impl ActiveSegment {
         segment.latest = latest;
         segment.first_timestamp = first.map(|header| header.max_timestamp);
         segment.shared.max_timestamp.store(known.max_timestamp, Ordering::Release);
+        segment.shared.dense_from.store(known.end.get(), Ordering::Release);
         segment.shared.arrivals.set(known.arrivals);
         segment.shared.bytes.store(known.bytes, Ordering::Release);
         segment
@@ -160,6 +162,9 @@ impl ActiveSegment {
         // A batch without records keeps its timestamp, but a search for a timestamp must not find it.
         if header.record_count > 0 && self.latest.is_none_or(|latest| latest.timestamp < header.max_timestamp) {
             self.latest = Some(TimeEntry { timestamp: header.max_timestamp, relative });
+        }
+        if header.record_count <= header.last_offset_delta {
+            self.shared.dense_from.store(header.last_offset().next().get(), Ordering::Release);
         }
         self.first_timestamp.get_or_insert(header.max_timestamp);
         if let Some(entry) = self.rule.batch(self.shared.base, header, position) {
@@ -292,6 +297,7 @@ impl ActiveSegment {
         let path = self.shared.path.clone();
         let sums = entry.map(|entry| entry.sums);
         let sealed = Segment::sealed(disk.clone(), path, &self.entry_without_checksums(end), sums, may_have_gaps);
+        sealed.dense_from.store(self.shared.dense_from.load(Ordering::Acquire), Ordering::Release);
         if let Body::Sealed(Sealed { key, .. }) = &sealed.body {
             // Readers at the log's end still use it.
             disk.cache.put(*key, Arc::clone(&self.opened));

@@ -44,6 +44,9 @@ pub(crate) struct Segment {
     bytes: AtomicU64,
     /// The largest timestamp of the batches; `i64::MIN` without a batch.
     max_timestamp: AtomicI64,
+    /// From this offset on, each batch is known to have a record for each of its offsets. Only the batches that this
+    /// process has written or recovered are known.
+    dense_from: AtomicU64,
     /// Changed only by the log's writer.
     pub(crate) arrivals: SharedArrivals,
     body: Body,
@@ -94,6 +97,11 @@ impl Segment {
         matches!(&self.body, Body::Sealed(sealed) if sealed.may_have_gaps)
     }
 
+    /// Whether each offset from `start` on is known to have a record.
+    pub(crate) fn is_dense_from(&self, start: Offset) -> bool {
+        !self.may_have_gaps() && self.dense_from.load(Ordering::Acquire) <= start.get()
+    }
+
     /// Keeps this file open, whatever file gets its name.
     pub(crate) fn pin(&self, opened: Arc<OpenSegment>) {
         if let Body::Sealed(sealed) = &self.body {
@@ -133,6 +141,7 @@ impl Segment {
             path,
             bytes: AtomicU64::new(known.bytes),
             max_timestamp: AtomicI64::new(known.max_timestamp),
+            dense_from: AtomicU64::new(u64::MAX),
             arrivals: SharedArrivals::new(known.arrivals),
             body: Body::Sealed(Sealed {
                 disk,

@@ -113,11 +113,6 @@ impl Transactions {
         Self { end: empty.end, records_end: empty.start, ..Self::default() }
     }
 
-    /// The offsets after the last plain or committed record.
-    pub(crate) fn after_records(&self) -> Range<Offset> {
-        self.records_end..self.end
-    }
-
     pub(crate) fn end(&self) -> Offset {
         self.end
     }

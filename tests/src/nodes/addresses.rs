@@ -12,6 +12,7 @@ use crate::http::{Answer, Request, read_answer};
 
 /// The longest time that a test waits for a state of a cluster.
 pub(super) const CLUSTER_TIMEOUT: Duration = Duration::from_secs(90);
+const KAFKA_PORT: u16 = 21_079;
 const CLIENT_PORT: u16 = 21_080;
 pub(super) const PEER_PORT: u16 = 21_081;
 
@@ -45,6 +46,10 @@ impl Addresses {
 
     pub fn client(self, node: u8) -> SocketAddr {
         self.at(node, CLIENT_PORT)
+    }
+
+    pub fn kafka(self, node: u8) -> SocketAddr {
+        self.at(node, KAFKA_PORT)
     }
 
     pub fn peer(self, node: u8) -> SocketAddr {

@@ -102,9 +102,10 @@ impl Nodes {
 
     /// Sets a key for the next start of a node. A node that is no founder joins through node 1.
     pub fn set(&mut self, node: u8, key: &str, value: &str) -> &mut Self {
+        let at = self.at;
         let defaults = [
             ("node.id", node.to_string()),
-            ("listeners", format!("CLIENT://{},PEER://{}", self.at.client(node), self.at.peer(node))),
+            ("listeners", format!("CLIENT://{},PEER://{},KAFKA://{}", at.client(node), at.peer(node), at.kafka(node))),
             ("log.dirs", self.root.path().join(node.to_string()).display().to_string()),
             ("cluster.secret", SECRET.to_owned()),
             (

@@ -1,13 +1,15 @@
 //! One client's connection: its requests, one after the other, with their faults.
 //!
 //! A duplicate or late request is sent by a task of its own, a *stray*, which outlives the client's connection. It goes
-//! to the node's address at the time of sending, so a restarted node can receive it.
+//! to the node's address at the time of sending, so a restarted node can receive it. A late request of Kafka's
+//! protocol stays on its connection, which has the login.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use kafka_protocol::messages::ApiKey;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::sync::{oneshot, watch};
@@ -39,10 +41,15 @@ impl Shared {
         Ok(Side::new(stream))
     }
 
-    /// Sends a stray on a new connection.
-    async fn stray(self: Arc<Self>, request: Arc<Message>, after: Duration) -> anyhow::Result<Message> {
+    /// Sends a stray on the given connection, or on a new one.
+    async fn stray(
+        self: Arc<Self>,
+        request: Arc<Message>,
+        after: Duration,
+        on: Option<Side>,
+    ) -> anyhow::Result<Message> {
         tokio::time::sleep(after).await;
-        let mut node = self.dial().await?;
+        let mut node = if let Some(node) = on { node } else { self.dial().await? };
         node.stream.write_all(&request.bytes).await?;
         let answer = tokio::time::timeout(STRAY_TIMEOUT, node.message()).await??.context("no answer")?;
         count(&self.counters.strays);
@@ -84,7 +91,14 @@ impl Connection {
         self.client.stream.set_nodelay(true)?;
         while let Some(request) = self.client.message().await? {
             count(&self.shared.counters.requests);
-            let faults = self.shared.settings.borrow().faults;
+            let mut faults = self.shared.settings.borrow().faults;
+            match request.kafka_request() {
+                // These are few, and a late one does the most harm.
+                Some((ApiKey::EndTxn, _)) => faults.late_requests *= 10,
+                // A late one joins the next transaction: see the limits in docs/decisions/kafka-transactions.md.
+                Some((ApiKey::TxnOffsetCommit, ..5)) => faults.late_requests = 0,
+                _ => {}
+            }
             if self.random.below(1_000) < faults.delayed {
                 count(&self.shared.counters.delayed);
                 tokio::time::sleep(self.random.duration(Duration::ZERO, faults.delay)).await;
@@ -175,10 +189,11 @@ impl Connection {
         }
         let after = self.random.duration(late / 4, late);
         let shared = Arc::clone(&self.shared);
+        let on = self.node.take_if(|_| request.kafka_request().is_some());
         let (sender, receiver) = oneshot::channel();
         self.strays.spawn(async move {
             // An error means that the node is gone. Most responses have no receiver.
-            if let Ok(answer) = shared.stray(request, after).await {
+            if let Ok(answer) = shared.stray(request, after, on).await {
                 let _ = sender.send(answer);
             }
         });

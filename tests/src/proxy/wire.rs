@@ -1,6 +1,7 @@
-//! Reads HTTP/1.1 messages only to find their ends.
+//! Reads HTTP/1.1 messages and Kafka's frames only to find their ends.
 
 use anyhow::{Context, ensure};
+use kafka_protocol::messages::ApiKey;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
@@ -27,9 +28,13 @@ impl Side {
 
     /// Reads one message with its body. `None` if the connection ends before it.
     pub(super) async fn message(&mut self) -> anyhow::Result<Option<Message>> {
-        let head = loop {
+        let (head, length) = loop {
+            // A frame begins with its length, which is below 16 MiB. No HTTP message begins with a zero.
+            if let Some(length @ [0, ..]) = self.buffer.first_chunk::<4>() {
+                break (length.len(), usize::try_from(u32::from_be_bytes(*length))?);
+            }
             if let Some(at) = self.buffer.windows(4).position(|four| four == b"\r\n\r\n") {
-                break at + 4;
+                break (at + 4, body_length(&self.buffer[..at + 4])?);
             }
             ensure!(self.buffer.len() <= HEAD_BYTES_MAX, "a head without an end");
             if self.stream.read_buf(&mut self.buffer).await? == 0 {
@@ -37,7 +42,6 @@ impl Side {
                 return Ok(None);
             }
         };
-        let length = body_length(&self.buffer[..head])?;
         self.buffer.reserve((head + length).saturating_sub(self.buffer.len()));
         while self.buffer.len() < head + length {
             ensure!(self.stream.read_buf(&mut self.buffer).await? > 0, "half a body");
@@ -55,6 +59,12 @@ pub(super) struct Message {
 }
 
 impl Message {
+    /// The kind and the version, if this is a request of Kafka's protocol.
+    pub(super) fn kafka_request(&self) -> Option<(ApiKey, u8)> {
+        let [0, _, _, _, 0, key, 0, version, ..] = self.bytes[..] else { return None };
+        Some((ApiKey::try_from(i16::from(key)).ok()?, version))
+    }
+
     /// The range of the body, or of the head if there is no body.
     pub(super) fn cut_range(&self) -> std::ops::Range<usize> {
         if self.bytes.len() > self.head { self.head..self.bytes.len() } else { 0..self.bytes.len() }

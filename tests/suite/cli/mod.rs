@@ -204,7 +204,7 @@ fn no_server() {
     let ran = person.run(&["doctor"]);
     assert_eq!(ran.code, Some(6));
     assert!(ran.stdout.contains("start the node"), "{}", ran.stdout);
-    assert_eq!(ran.stdout.matches("needs a node that answers").count(), 4, "{}", ran.stdout);
+    assert_eq!(ran.stdout.matches("needs a node that answers").count(), 5, "{}", ran.stdout);
     let ran = person.run(&["cluster", "health", "--exit-when-healthy", "--timeout", "300ms", "--interval", "50ms"]);
     assert_eq!(ran.code, Some(5));
     assert!(
@@ -326,7 +326,7 @@ fn the_doctor() {
         checks.as_array().unwrap().iter().map(one).collect::<std::collections::BTreeMap<_, _>>()
     };
     let found = verdicts(&person.json(&["doctor", "--data-dir", data.path().to_str().unwrap()]));
-    for check in ["reachable", "ready", "clock", "version", "cluster"] {
+    for check in ["reachable", "ready", "clock", "version", "cluster", "kafka"] {
         assert_eq!(found[check], "ok", "{found:?}");
     }
     assert!(

@@ -194,6 +194,7 @@ pub(super) fn check(name: &str) {
     let person = Person::new(Some(node.url()));
     let names = vec![
         ("127.0.0.1:8080", node.address().to_string()),
+        ("127.0.0.1:9092", node.kafka_address().to_string()),
         ("DATA", data.path().to_str().unwrap().to_owned()),
         ("~", person.home.path().to_str().unwrap().to_owned()),
     ];

@@ -42,12 +42,12 @@ fn pid(folder: &Path, node: u16) -> Pid {
 }
 
 fn claim_ports() -> (u16, TcpListener) {
-    // These ports are below those that the system assigns. A test claims twenty of them by listening on the last one.
+    // These ports are below those that the system assigns. A test claims thirty of them by listening on the last one.
     let is_free = |port: &u16| {
-        [0, 1, 2, 10, 11, 12].iter().all(|offset| TcpStream::connect(("127.0.0.1", port + offset)).is_err())
+        [0, 1, 2, 10, 11, 12, 20, 21, 22].iter().all(|offset| TcpStream::connect(("127.0.0.1", port + offset)).is_err())
     };
-    let claim = |port| Some((port, TcpListener::bind(("127.0.0.1", port + 19)).ok()?));
-    (23_000..30_000).step_by(20).filter(is_free).find_map(claim).unwrap()
+    let claim = |port| Some((port, TcpListener::bind(("127.0.0.1", port + 29)).ok()?));
+    (23_000..30_000).step_by(30).filter(is_free).find_map(claim).unwrap()
 }
 
 /// Three nodes start on the ports and in the folders that were asked for. A killed one starts again from its file.
@@ -67,6 +67,7 @@ fn dev_runs_three_nodes() {
         (&cluster["voters"], &cluster["nodes"][2]["peer_address"]),
         (&serde_json::json!([1, 2, 3]), &at(13).to_string().into())
     );
+    assert_eq!(cluster["nodes"][2]["kafka_address"], at(23).to_string());
     assert_eq!(Request::json("/v1/topics", r#"{"name":"t"}"#).send(at(2)).unwrap().json()["replication_factor"], 3);
     let (code, _, said) = process::run(&arguments).unwrap();
     assert!(

@@ -145,25 +145,37 @@ fn an_acknowledgement_waits_for_the_sync_of_each_follower() {
     }
 }
 
-/// The old leader can call the others, so its lease is new when it is fenced. It gets no metadata any more.
+/// The old leader can call the others, and so renews its lease. It gets no metadata any more.
 #[test]
-fn a_replaced_leader_misses_no_visible_commit() {
+fn a_replaced_leader_misses_no_acknowledged_record() {
     let mut nodes = Nodes::new(3).unwrap().with_links().unwrap();
     let controller = nodes.start_all().unwrap();
     let [replaced, other] = others(controller);
     place(&nodes, "t", &[&[replaced, controller, other]], &json!({}));
-    let at = nodes.at;
-    let commit = |value: &str| {
-        let body = json!({"produce": [{"topic": "t", "records": [{"value": value}]}]});
-        let answer = at.call(controller, "POST", "/v1/transactions/execute", &body).ok()?;
-        (answer.json()["visible"] == true).then_some(())
-    };
-    nodes.until("the first commit is visible", || commit("first")).unwrap();
+    write(&nodes, controller, "t", &json!("first"));
 
     nodes.network(|network| network.blocked.extend([[controller, replaced], [other, replaced]])).unwrap();
-    nodes.logs(controller, &format!("node {replaced} is fenced")).unwrap();
-    nodes.until("the second commit is visible", || commit("second")).unwrap();
+    let is_fenced = |node| nodes.log(node).contains(&format!("node {replaced} is fenced"));
+    nodes.until("the leader is fenced", || (is_fenced(controller) || is_fenced(other)).then_some(())).unwrap();
+    write(&nodes, controller, "t", &json!("second"));
 
-    let read = at.call(replaced, "GET", &format!("{RECORDS}?offset=0"), &Value::Null).unwrap();
+    let read = nodes.at.call(replaced, "GET", &format!("{RECORDS}?offset=0"), &Value::Null).unwrap();
     assert!(read.status == 503 || read.text().contains("second"), "{}", read.text());
+}
+
+/// The others cannot tell a killed node from one whose firewall refuses connections.
+#[test]
+fn no_commit_is_called_visible_during_the_lease_of_a_fenced_node() {
+    let mut nodes = Nodes::new(3).unwrap();
+    nodes.set_all("broker.session.timeout.ms", "60000");
+    let controller = nodes.start_all().unwrap();
+    let [killed, other] = others(controller);
+    place(&nodes, "t", &[&[killed, controller, other]], &json!({}));
+    let at = nodes.at;
+    let body = json!({"produce": [{"topic": "t", "records": [{"value": 1}]}]});
+    let commit = || at.call(controller, "POST", "/v1/transactions/execute", &body).ok()?.json()["visible"].as_bool();
+    nodes.until("a visible commit", || commit().filter(|is_visible| *is_visible)).unwrap();
+
+    nodes.kill(killed).unwrap();
+    assert!((0..5).all(|_| !nodes.until("a commit", commit).unwrap()));
 }

@@ -2,14 +2,16 @@
 
 use std::path::{Path, PathBuf};
 
+use kafka_protocol::messages::MetadataRequest;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tidegate_cluster::metadata::version::Versions;
 use tidegate_tests::campaigns::failover::load::Load;
 use tidegate_tests::guarded::Caller;
 use tidegate_tests::http::Request;
+use tidegate_tests::kafka::Client;
 use tidegate_tests::nodes::Nodes;
-use tidegate_tests::process::{Process, copy_directory};
+use tidegate_tests::process::{Process, binary, copy_directory};
 
 use super::{call, command, must, place, values, write};
 
@@ -26,12 +28,12 @@ fn a_directory_of_cluster_version_1_is_upgraded_in_place() {
     copy_directory(&fixture("data-directory-1"), &nodes.data(1));
     nodes.start_all().unwrap();
     let (_, plan) = command(&nodes, 1, "cluster upgrade plan");
-    assert!(plan.starts_with("cluster version 1; `tidegate cluster upgrade finalize` raises it to 7"), "{plan}");
+    assert!(plan.starts_with("cluster version 1; `tidegate cluster upgrade finalize` raises it to 8"), "{plan}");
     assert_eq!(call(&nodes, 1, "POST", "/v1/nodes/1/drain", &Value::Null).code(), "cluster-change-refused");
     nodes.start(2).unwrap();
     nodes.logs(2, "run `tidegate cluster upgrade finalize` first").unwrap();
     assert!(
-        command(&nodes, 1, "cluster upgrade finalize").1.starts_with("cluster version 7; there is nothing to finalize")
+        command(&nodes, 1, "cluster upgrade finalize").1.starts_with("cluster version 8; there is nothing to finalize")
     );
     nodes.healthy().unwrap();
     must(
@@ -154,6 +156,23 @@ fn a_directory_of_cluster_version_7_is_opened() {
     assert_eq!(answer.unwrap().json()["state"], "committed");
 }
 
+/// A directory of cluster version 8 has the members, offsets and transactions of Kafka's clients, and its configs.
+#[test]
+fn a_directory_of_cluster_version_8_is_opened() {
+    let mut nodes = Nodes::new(1).unwrap();
+    copy_directory(&fixture("data-directory-8"), &nodes.data(1));
+    nodes.start_all().unwrap();
+
+    for group in ["/v1/groups/classic", "/v1/groups/consumer"] {
+        assert_eq!(must(&nodes, 1, "GET", group, &Value::Null)["members"][0]["instance_id"], "one", "{group}");
+        assert_eq!(must(&nodes, 1, "GET", &format!("{group}/offsets"), &Value::Null)["offsets"][0]["next_offset"], 1);
+    }
+    reads(&nodes, 1, &["committed", "plain"]);
+
+    let metadata = Client::connect(nodes.at.kafka(1)).unwrap().call(13, &MetadataRequest::default()).unwrap();
+    assert_eq!(metadata.brokers[0].port, i32::from(nodes.at.kafka(1).port()));
+}
+
 /// Waits until a node returns these values for the topic `t`.
 fn reads(nodes: &Nodes, node: u8, expected: &[&str]) {
     let has_them = |page: &Value| page["records"].as_array().unwrap().iter().map(|it| &it["value"]).eq(expected);
@@ -207,6 +226,58 @@ fn transactions_wait_for_the_finalized_upgrade() {
     assert_eq!([20_000, 20_001].map(begin), [201, 422]);
 }
 
+/// Commands that need cluster version 8.
+const CONFIGS_OF_VERSION_8: [&str; 3] = [
+    "cluster config set auto.create.topics.enable=true",
+    "topic config set t value.encoding=json",
+    "topic create encoded --config value.encoding=json",
+];
+
+fn refuses_version_8(nodes: &Nodes, node: u8) {
+    assert!(Client::connect(nodes.at.kafka(node)).unwrap().is_closed());
+    nodes.logs(node, "cluster version 8: run `tidegate cluster upgrade finalize`").unwrap();
+    assert!(!must(nodes, node, "GET", "/v1/nodes", &Value::Null).to_string().contains("kafka_address"));
+
+    for words in CONFIGS_OF_VERSION_8 {
+        let (_, said) = command(nodes, node, words);
+        assert!(said.contains("version 8; run") && said.contains("cluster-change-refused"), "{words}: {said}");
+    }
+}
+
+fn finalize_and_use_version_8(nodes: &Nodes) {
+    for words in ["cluster upgrade finalize"].into_iter().chain(CONFIGS_OF_VERSION_8) {
+        let (code, said) = command(nodes, 1, words);
+        assert_eq!(code, 0, "{words}: {said}");
+    }
+
+    for node in nodes.ids() {
+        let ask = || Client::connect(nodes.at.kafka(node)).ok()?.call(13, &MetadataRequest::default()).ok();
+        nodes.until("all nodes are brokers", || ask().filter(|it| it.brokers.len() == nodes.ids().len())).unwrap();
+    }
+}
+
+/// Kafka's clients are refused with the command that admits them. After it, they are served without a restart.
+#[test]
+fn kafkas_clients_wait_for_the_finalized_upgrade() {
+    let mut nodes = Nodes::new(1).unwrap();
+    copy_directory(&fixture("data-directory-7"), &nodes.data(1));
+    nodes.start_all().unwrap();
+
+    refuses_version_8(&nodes, 1);
+    finalize_and_use_version_8(&nodes);
+}
+
+/// Chooses the program of the next starts. The previous one has no Kafka listener.
+fn use_program(nodes: &mut Nodes, program: &Path) {
+    let at = nodes.at;
+    let is_current = program == binary().unwrap();
+    for node in nodes.ids() {
+        let kafka = if is_current { format!(",KAFKA://{}", at.kafka(node)) } else { String::new() };
+        nodes.set(node, "listeners", &format!("CLIENT://{},PEER://{}{kafka}", at.client(node), at.peer(node)));
+    }
+    program.clone_into(&mut nodes.program);
+}
+
 /// Each node reads the only record of `t` in several ways, whichever program leads the partition.
 fn all_nodes_read(nodes: &Nodes) {
     for node in nodes.ids() {
@@ -218,6 +289,18 @@ fn all_nodes_read(nodes: &Nodes) {
     }
 }
 
+/// Each node commits a transaction, and joins, describes and leaves a group, whichever program coordinates them.
+fn all_nodes_coordinate(nodes: &Nodes) {
+    let step = json!({"produce": [{"topic": "out", "records": [{"value": 1}]}]});
+    for node in nodes.ids() {
+        assert_eq!(must(nodes, node, "POST", "/v1/transactions/execute", &step)["state"], "committed");
+
+        must(nodes, node, "PUT", "/v1/groups/mixed/members/m", &json!({"topics": ["out"]}));
+        assert_eq!(must(nodes, node, "GET", "/v1/groups/mixed", &Value::Null)["members"][0]["member_id"], "m");
+        assert!(call(nodes, node, "DELETE", "/v1/groups/mixed/members/m", &Value::Null).status < 300);
+    }
+}
+
 /// A cluster of the program in `PREVIOUS` is upgraded node by node under load, and goes back the same way. Then it is
 /// upgraded for good.
 #[test]
@@ -225,7 +308,8 @@ fn all_nodes_read(nodes: &Nodes) {
 fn the_previous_program_works_beside_this_one() {
     let previous = PathBuf::from(std::env::var_os("PREVIOUS").expect("PREVIOUS is the path of an earlier `tidegate`"));
     let mut nodes = Nodes::new(3).unwrap();
-    let current = std::mem::replace(&mut nodes.program, previous.clone());
+    let current = binary().unwrap();
+    use_program(&mut nodes, &previous);
     nodes.start_all().unwrap();
     let (_, plan) = command(&nodes, 1, "cluster upgrade plan");
     let version = Versions::SUPPORTED.max - 1;
@@ -234,34 +318,34 @@ fn the_previous_program_works_beside_this_one() {
     // Node 1 has no replica, so it asks a leader of the other program after each first step.
     place(&nodes, "t", &[&[2, 3]], &json!({}));
     write(&nodes, 1, "t", &json!("first"));
+    place(&nodes, "out", &[&[2, 3]], &json!({}));
     let load = Load::start(&nodes, &[1, 2, 3]).unwrap();
     for program in [current.clone(), previous.clone(), current] {
-        nodes.program = program;
+        use_program(&mut nodes, &program);
         for node in 1..=3 {
             nodes.signal(node, Signal::TERM).unwrap();
             assert!(nodes.ended(node).unwrap().success());
             nodes.start_all().unwrap();
             load.progresses(&nodes).unwrap();
             all_nodes_read(&nodes);
+            all_nodes_coordinate(&nodes);
             if nodes.program != previous {
-                refuses_version_7(&nodes, node);
-                // The previous program stores this config without knowing it.
-                let (code, said) = command(&nodes, node, "cluster config set transaction.max.timeout.ms=600000");
-                assert_eq!(code, 0, "{said}");
+                refuses_version_8(&nodes, node);
             }
         }
     }
 
-    finalize_and_use_version_7(&nodes);
+    finalize_and_use_version_8(&nodes);
     load.progresses(&nodes).unwrap();
     nodes.kill_all().unwrap();
     nodes.start_all().unwrap();
     load.check(&nodes, 1).unwrap();
-    reads(&nodes, 1, &["first", "expected", "committed"]);
+    all_nodes_read(&nodes);
+    all_nodes_coordinate(&nodes);
     nodes.same_metadata().unwrap();
 
     nodes.kill(1).unwrap();
-    nodes.program = previous;
+    use_program(&mut nodes, &previous);
     nodes.start(1).unwrap();
     assert!(nodes.refuses_to_start(1).unwrap());
     nodes.logs(1, "reads versions up to").unwrap();

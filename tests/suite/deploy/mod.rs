@@ -167,14 +167,13 @@ fn the_image_starts_a_node() {
     let data_dir = value_of(&words, "--data-dir");
     let listen = value_of(&words, "--listen");
     assert!(dockerfile.contains(&format!("\nVOLUME {data_dir}\n")) && dockerfile.contains("\nUSER tidegate\n"));
-    assert_eq!(
-        listen,
-        format!("0.0.0.0:{}", dockerfile.lines().find_map(|line| line.strip_prefix("EXPOSE ")).unwrap())
-    );
+    let kafka = value_of(&words, "--kafka-listen");
+    let exposed = dockerfile.lines().filter_map(|line| line.strip_prefix("EXPOSE "));
+    assert_eq!(exposed.map(|port| format!("0.0.0.0:{port}")).collect::<Vec<_>>(), [listen, kafka]);
     let others: Vec<&str> = words
         .iter()
         .map(String::as_str)
-        .filter(|word| !["serve", "--data-dir", data_dir, "--listen", listen].contains(word))
+        .filter(|word| !["serve", "--data-dir", data_dir, "--listen", listen, "--kafka-listen", kafka].contains(word))
         .collect();
 
     let check = instruction(&dockerfile, "HEALTHCHECK");
@@ -221,8 +220,10 @@ fn compose_fits_the_image() {
     }
     let node = &services["tidegate"];
     assert!(node.get("command").is_none(), "the image's own is checked");
-    let port = value_of(&words, "--listen").rsplit_once(':').unwrap().1;
-    assert_eq!(strings(&node["ports"]), [format!("127.0.0.1:{port}:{port}")]);
+    let [port, kafka] = ["--listen", "--kafka-listen"].map(|flag| value_of(&words, flag).rsplit(':').next().unwrap());
+    assert_eq!(strings(&node["ports"]), [port, kafka].map(|port| format!("127.0.0.1:{port}:{port}")));
+    let advertised = format!("CLIENT://127.0.0.1:{port},KAFKA://127.0.0.1:{kafka}");
+    assert_eq!(node["environment"]["TIDEGATE_ADVERTISED_LISTENERS"], advertised);
     assert_eq!(strings(&node["volumes"]), [format!("tidegate-data:{}", value_of(&words, "--data-dir"))]);
     let variables =
         node["environment"].as_object().unwrap().iter().map(|(name, value)| (name, value.as_str().unwrap()));

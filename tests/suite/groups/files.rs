@@ -12,7 +12,7 @@ use crate::groups::Member;
 use crate::topic::create_topic;
 
 /// The log with the groups' records.
-fn groups_log(data: &Path) -> PathBuf {
+pub(crate) fn groups_log(data: &Path) -> PathBuf {
     let mut logs = oracle::log_files(data).unwrap();
     logs.retain(|log| {
         log.to_string_lossy().contains("__consumer_offsets-") && std::fs::metadata(log).unwrap().len() > 0

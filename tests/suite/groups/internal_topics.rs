@@ -44,8 +44,8 @@ fn clients_cannot_change_internal_topics() {
         change("PATCH", topic, r#"{"partitions":51}"#),
         change("PATCH", topic, r#"{"config":{"cleanup.policy":"delete"}}"#),
         change("DELETE", topic, ""),
-        change("PUT", "/v1/topics/__mine", "{}"),
-        Request::json("/v1/topics", r#"{"name":"__mine"}"#),
+        change("PUT", "/v1/topics/__tidegate_mine", "{}"),
+        Request::json("/v1/topics", r#"{"name":"__tidegate_mine"}"#),
     ];
     for request in requests {
         let answer = request.send(node.address()).unwrap();

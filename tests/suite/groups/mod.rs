@@ -1,7 +1,7 @@
 //! Consumer groups over HTTP, as a client without a library uses them.
 
 mod churn;
-mod files;
+pub(crate) mod files;
 mod internal_topics;
 mod retries;
 pub(crate) mod starts;

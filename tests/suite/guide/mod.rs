@@ -16,13 +16,14 @@ use document::{Document, Mark, Step};
 use shell::Shell;
 use tidegate_tests::oracle::root;
 use tidegate_tests::process::Process;
+use tidegate_tests::skip::installed;
 
 /// Pages with a translation, which must have the same commands.
 const TRANSLATED: [(&str, &str); 2] =
     [("README.md", "README.zh-CN.md"), ("docs/guide/getting-started.md", "docs/guide/getting-started.zh-CN.md")];
 
 /// All blocks that are not run, with their page and the reason.
-const NOT_RUN: [(&str, &str); 13] = [
+const NOT_RUN: [(&str, &str); 15] = [
     ("README.md", "it builds and starts a node"),
     ("README.md", "it reads until it is stopped"),
     ("README.md", "it belongs to the loops above"),
@@ -35,11 +36,17 @@ const NOT_RUN: [(&str, &str); 13] = [
     ("docs/guide/getting-started.md", "it builds and starts a node"),
     ("docs/guide/getting-started.md", "it kills a node by its process id"),
     ("docs/guide/groups.md", "it reads until it is stopped"),
+    ("docs/guide/move-from-kafka.md", "it needs a Kafka cluster"),
+    ("docs/guide/move-from-kafka.md", "it needs a Kafka cluster"),
     ("docs/guide/operate.md", "it starts a node in the foreground"),
 ];
 
+/// The page whose commands need kcat.
+const KCAT_PAGE: &str = "docs/guide/kafka.md";
+
 /// The node's address on the pages.
 const ADDRESS: &str = "127.0.0.1:8080";
+const KAFKA_ADDRESS: &str = "127.0.0.1:9092";
 
 /// The paths of all pages from the root of the repository.
 fn pages() -> Vec<String> {
@@ -95,13 +102,12 @@ impl<'f> Stage<'f> {
 
     /// Runs one command with the node's real address. Returns how the output differs from the page.
     fn run(&mut self, command: &document::Command, may_fail: bool) -> anyhow::Result<Option<String>> {
-        let address = self.node.as_ref().map(|node| node.address().to_string());
-        let real =
-            |text: &str| address.as_ref().map_or_else(|| text.to_owned(), |address| text.replace(ADDRESS, address));
-        let outcome = self.shell.run(&real(&command.text))?;
-        let printed = address
-            .as_ref()
-            .map_or_else(|| outcome.printed.clone(), |address| outcome.printed.replace(address, ADDRESS));
+        let addresses = self.node.iter().flat_map(|node| {
+            [(ADDRESS, node.address().to_string()), (KAFKA_ADDRESS, node.kafka_address().to_string())]
+        });
+        let text = addresses.clone().fold(command.text.clone(), |text, (shown, real)| text.replace(shown, &real));
+        let outcome = self.shell.run(&text)?;
+        let printed = addresses.fold(outcome.printed.clone(), |text, (shown, real)| text.replace(&real, shown));
         let complaint = expect::complaint(&command.expected, &printed);
         let failed = (outcome.status != 0 && !may_fail)
             .then(|| format!("it ended with {} and no `echo $?` follows", outcome.status));
@@ -155,13 +161,22 @@ fn every_command_works() {
     let english: Vec<String> =
         pages().into_iter().filter(|page| TRANSLATED.iter().all(|(_, other)| other != page)).collect();
     let mut wrong = Vec::new();
-    for page in &english {
+    for page in english.iter().filter(|page| *page != KCAT_PAGE) {
         let document = read(page);
         let found =
             complaints(&document).unwrap_or_else(|error| vec![format!("it could not be run to its end: {error:#}")]);
         wrong.extend(found.into_iter().map(|complaint| format!("{page} {complaint}")));
     }
     assert!(wrong.is_empty(), "\n{}", wrong.join("\n\n"));
+}
+
+/// kcat and curl share a topic and a group, and kcat logs in, as the guide shows.
+#[test]
+fn the_commands_with_kcat_work() {
+    if installed("kcat").is_some() {
+        let wrong = complaints(&read(KCAT_PAGE)).unwrap();
+        assert!(wrong.is_empty(), "\n{}", wrong.join("\n\n"));
+    }
 }
 
 /// Commands that are not run have a reason and are listed here.

@@ -20,7 +20,7 @@ pub(super) fn is_crate_root(path: &str) -> bool {
         return true;
     }
     matches!(inner, "src/lib.rs" | "src/main.rs" | "build.rs")
-        || inner == "suite/main.rs"
+        || matches!(inner, "suite/main.rs" | "clients/kafka/clients/main.rs")
         || ["src/bin", "tests", "examples", "benches"].contains(&folder)
 }
 

@@ -6,7 +6,7 @@ use std::fs;
 use super::crates::module_files;
 use super::{assert_none, imports, is_test, root, sources};
 
-const LAYERED: [&str; 4] = ["api/src/", "api/listener/src/", "cluster/src/", "storage/src/"];
+const LAYERED: [&str; 5] = ["api/src/", "api/kafka/src/", "api/listener/src/", "cluster/src/", "storage/src/"];
 
 /// The modules in the tree below the line that begins with `folder`. Their lines are indented by two spaces, and two
 /// more spaces begin a description.

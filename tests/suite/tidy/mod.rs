@@ -20,25 +20,27 @@ use size::{FILE_LINES, FUNCTION_LINES, LINE_COLUMNS, folder_complaints, large, r
 use source::Code;
 
 /// The folder of each crate, and which others it may use. A crate is called after the last part of its folder.
-const CRATES: [(&str, &[&str]); 10] = [
+const CRATES: [(&str, &[&str]); 11] = [
     ("types", &[]),
     ("storage", &["types"]),
     ("cluster", &["storage", "types"]),
     ("api/listener", &["cluster", "types"]),
+    ("api/kafka", &["listener", "cluster", "types"]),
     ("api", &["listener", "cluster", "types"]),
     ("client", &["types"]),
     ("client/cli", &["client", "types"]),
-    ("server", &["api", "cluster", "storage", "cli", "client", "types"]),
+    ("server", &["api", "kafka", "cluster", "storage", "cli", "client", "types"]),
     ("tests", &["server", "api", "cluster", "storage", "client", "types"]),
     ("tests/benches", &["tests", "client", "types"]),
 ];
 
 /// External crates that a crate must not use.
-const FORBIDDEN_DEPENDENCIES: [(&str, &[&str]); 6] = [
+const FORBIDDEN_DEPENDENCIES: [(&str, &[&str]); 7] = [
     ("types", &["tokio", "axum", "hyper", "rocksdb", "openraft", "serde_json"]),
     ("storage", &["tokio", "axum", "hyper", "openraft", "reqwest"]),
     ("cluster", &["axum", "hyper", "rocksdb", "reqwest", "utoipa"]),
     ("api/listener", &["hyper", "utoipa", "rocksdb", "openraft"]),
+    ("api/kafka", &["axum", "hyper", "utoipa", "rocksdb", "openraft"]),
     ("api", &["rocksdb", "openraft"]),
     ("client", &["axum", "rocksdb", "openraft"]),
 ];

@@ -2,6 +2,7 @@
 
 mod authority;
 mod cluster;
+mod kafka;
 mod refusals;
 
 use std::io::{Read as _, Write as _};

@@ -236,7 +236,7 @@ fn a_repetition_writes_nothing_after_its_results_are_dropped() {
     let admin = &node.admin;
     let name = post(admin, "/v1/transactional-ids/n", &Value::Null);
     let send = |key: u32, body: &str| {
-        let request = Request::json(EXECUTE, body.to_owned()).header("idempotency-key", &key.to_string());
+        let request = Request::json(EXECUTE, body.to_owned()).header("idempotency-key", key.to_string());
         let answer = admin.send(request).unwrap();
         assert_eq!(answer.status, 200, "{}", answer.text());
         answer

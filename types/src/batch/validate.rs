@@ -1,12 +1,13 @@
 //! Checking the format of a client's batch.
 
 use super::error::BatchError;
-use super::header::{BatchHeader, DELETE_HORIZON_BIT};
+use super::header::{BatchHeader, DELETE_HORIZON_BIT, TRANSACTIONAL_BIT};
 use super::record_batch::RecordBatch;
 use super::stored::{RawRecord, StoredBatch};
 use crate::limits::BATCH_HEADER_BYTES;
 use crate::producer_id::ProducerId;
 use crate::record::{Encoding, Record};
+use crate::transaction::ProducerEpoch;
 
 /// Refused records that an error lists.
 const REFUSED_MAX: usize = 1_000;
@@ -25,11 +26,30 @@ impl RecordBatch {
     pub fn validate(
         batch: &StoredBatch,
         keeps_producer: bool,
+        check: impl FnMut(&Record<'_>) -> Result<(), &'static str>,
+    ) -> Result<Self, BatchError> {
+        Self::validate_in(None, batch, keeps_producer, check)
+    }
+
+    /// As [`RecordBatch::validate`]. With `transaction`, the batch must be a transactional one of that producer.
+    ///
+    /// # Errors
+    /// As [`RecordBatch::validate`].
+    pub fn validate_in(
+        transaction: Option<ProducerEpoch>,
+        batch: &StoredBatch,
+        keeps_producer: bool,
         mut check: impl FnMut(&Record<'_>) -> Result<(), &'static str>,
     ) -> Result<Self, BatchError> {
         let header = batch.header;
         batch.verify()?;
-        check_client_header(&header)?;
+        match transaction {
+            None => check_client_header(&header)?,
+            Some(_) if header.is_transactional() && header.producer().map(ProducerEpoch::from) == transaction => {
+                check_client_header(&BatchHeader { attributes: header.attributes & !TRANSACTIONAL_BIT, ..header })?;
+            }
+            Some(_) => return Err(BatchError::Rule("the batches of a request belong to one transaction")),
+        }
         if keeps_producer {
             check_producer(&header)?;
         }

@@ -37,6 +37,22 @@ impl Encoding {
         }
     }
 
+    /// Reads a value of the topic config `value.encoding`.
+    pub fn from_config(value: &str) -> Self {
+        match value {
+            "json" => Self::Json,
+            "text" => Self::Text,
+            "bytes" => Self::Bytes,
+            _ => Self::Unknown,
+        }
+    }
+
+    /// This encoding or, if it is unknown, that of the topic.
+    #[must_use]
+    pub const fn or(self, of_topic: Self) -> Self {
+        if matches!(self, Self::Unknown) { of_topic } else { self }
+    }
+
     /// The attributes of a record with this encoding.
     pub const fn attributes(self) -> u8 {
         self as u8

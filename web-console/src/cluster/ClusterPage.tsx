@@ -98,7 +98,16 @@ function Cluster({ cluster, stats }: { cluster: ClusterDetail; stats: ClusterSta
               ),
             },
             ...(rows.length > 1 ? [{ title: t('State'), cell: (node: NodeDetail) => <NodeState node={node} /> }] : []),
-            { title: t('Address'), isMinor: true, cell: (row) => <span className="mono">{row.client_address}</span> },
+            {
+              title: t('Address'),
+              isMinor: true,
+              cell: (row) => (
+                <>
+                  <div className="mono">{row.client_address}</div>
+                  {row.kafka_address && <div className="mono dimmed">Kafka {row.kafka_address}</div>}
+                </>
+              ),
+            },
             { title: t('Rack'), isMinor: true, cell: (row) => row.rack ?? <span className="dimmed">–</span> },
             { title: t('Leaders'), isNumber: true, cell: (row) => <Amount value={row.stats?.leader_count} format={count} /> },
             { title: t('Leader skew'), isNumber: true, isMinor: true, cell: skew((node) => node.leader_count) },

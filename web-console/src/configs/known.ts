@@ -13,6 +13,8 @@ export const CONFIGS: Record<string, [help: Message, choices?: string[]]> = {
   'retention.bytes': ['The size of a partition above which its oldest segments are deleted. -1 is no limit.'],
   durability: ['When a record counts as written: synced to disk, or held by all in-sync replicas.', ['fsync', 'replicated']],
   'num.partitions': ['The partitions of a new topic.'],
+  'auto.create.topics.enable': ["Whether Kafka's clients create a missing topic by asking for it.", ['false', 'true']],
+  'value.encoding': ["How HTTP readers get the values that Kafka's clients have written.", ['unknown', 'json', 'text', 'bytes']],
   'offsets.retention.minutes': ['How long a group without members is kept, in minutes.'],
   'max.message.bytes': ['The largest batch of records.'],
   'compression.type': ['The compression of batches on disk.', ['producer', 'uncompressed', 'gzip', 'snappy', 'lz4', 'zstd']],

@@ -142,6 +142,11 @@ function Members({ group }: { group: GroupDetail }) {
                 <span className="name" title={row.member_id}>
                   {row.member_id}
                 </span>{' '}
+                {row.kafka_protocol && (
+                  <Badge variant="default" tt="none" mr={4}>
+                    {`Kafka ${row.kafka_protocol}`}
+                  </Badge>
+                )}
                 {row.held && (
                   <Badge variant="light" tt="none">
                     {t('Away')}

@@ -297,6 +297,8 @@ export const zh = {
   'The least time before a record is compacted.': '记录被压实之前的最短时间。',
   'The longest time before a record is compacted.': '记录被压实之前的最长时间。',
   'How long an Idempotency-Key is remembered.': 'Idempotency-Key 保留多久。',
+  "Whether Kafka's clients create a missing topic by asking for it.": 'Kafka 客户端请求不存在的主题时，是否自动创建该主题。',
+  "How HTTP readers get the values that Kafka's clients have written.": '通过 HTTP 读取时，Kafka 客户端写入的值以何种形式返回。',
   'How many Idempotency-Keys a partition remembers.': '每个分区保留多少个 Idempotency-Key。',
   'The size at which a new segment begins.': '日志段达到此大小时开始新的日志段。',
   'The time after which a new segment begins.': '经过此时间后开始新的日志段。',

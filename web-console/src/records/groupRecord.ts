@@ -3,7 +3,15 @@
 import { type Row, valueBytes } from './record';
 
 const OFFSET_COMMIT = 1;
-const KINDS: Record<number, string> = { 1: 'offset', 3: 'group epoch', 5: 'subscription', 6: 'target epoch', 7: 'target', 8: 'assignment' };
+const KINDS: Record<number, string> = {
+  1: 'offset',
+  2: 'generation',
+  3: 'group epoch',
+  5: 'subscription',
+  6: 'target epoch',
+  7: 'target',
+  8: 'assignment',
+};
 
 /** The kind and the key of a record, and the offset of a commit, as JSON text. `undefined` if it has another format. */
 export function describeGroupRecord(row: Row): string | undefined {

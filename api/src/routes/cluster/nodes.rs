@@ -133,6 +133,10 @@ pub(crate) struct NodeDetail {
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     peer_address: Option<String>,
+    /// The node's address for Kafka's clients, `host:port`, if it has a Kafka listener.
+    #[schema(nullable = false)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    kafka_address: Option<String>,
     /// Number of partitions that the node leads. Without `describe` on the cluster, only topics that the caller may
     /// describe count.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
@@ -171,6 +175,7 @@ impl From<&NodeDescription> for NodeDetail {
             },
             roles: roles.into_iter().filter_map(|(role, has)| has.then_some(role)).collect(),
             peer_address: node.peer_address.clone(),
+            kafka_address: node.kafka_address.as_ref().map(ToString::to_string),
             leaders: description.leaders as u64,
             replicas: description.replicas as u64,
             client_address: node.client_address.clone(),

@@ -97,8 +97,11 @@ struct GroupMemberItem {
     /// The name of the client's program.
     client_id: String,
     /// How partitions are distributed.
-    #[schema(value_type = String)]
-    assignor: &'static str,
+    assignor: String,
+    /// The protocol of a Kafka client: `classic` or `consumer`. Absent for a member that uses HTTP.
+    #[schema(value_type = Option<String>, nullable = false)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    kafka_protocol: Option<&'static str>,
     /// Its partitions.
     assignment: Vec<PartitionName>,
     /// Partitions that it has been asked to give up.
@@ -251,7 +254,8 @@ impl From<&MemberDescription> for GroupMemberItem {
             member_id: member.member.to_string(),
             member_epoch: member.epoch,
             client_id: member.subscription.client_id.clone(),
-            assignor: member.subscription.assignor.name(),
+            assignor: member.chosen_assignor.as_deref().unwrap_or(member.subscription.assignor.name()).to_owned(),
+            kafka_protocol: member.subscription.protocol.kafka_name(),
             assignment: member.assignment.iter().map(PartitionName::from).collect(),
             revoking: member.revoking.iter().map(PartitionName::from).collect(),
             instance_id: member.subscription.instance_id.clone(),

@@ -6,7 +6,7 @@ use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
-use tidegate_cluster::security::acl::ANY_NAME;
+use tidegate_cluster::security::acl::{ANY_NAME, AclFault};
 use tidegate_cluster::security::{
     self, Explanation, Identity, Method, NamePattern, Operation, PatternType, Permission, Resource, ResourceType,
     Template, Verdict,
@@ -15,7 +15,7 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::requests::{NameOrPrefix, check_name, read_principal};
+use super::requests::{NameOrPrefix, read_principal};
 use crate::error::ApiError;
 use crate::request::paging::{end_page, read_limit, wrong_page_token};
 use crate::request::{Json, NoParameters, Query, require_range};
@@ -62,43 +62,28 @@ fn read_host(host: Option<&str>, pointer: &str) -> Result<Option<IpAddr>, ApiErr
         .transpose()
 }
 
-/// The name of an ACL or a question, after a check of its operation.
-fn read_name(
-    operation: Operation,
-    resource_type: ResourceType,
-    name: Option<String>,
-    pointer: &str,
-) -> Result<String, ApiError> {
-    if !operation.applies_to(resource_type) {
-        let detail = format!("a {} has no operation '{}'", resource_type.as_str(), operation.as_str());
-        return Err(ApiError::invalid(format!("{pointer}/operation"), "operation", detail));
-    }
-    let pointer = format!("{pointer}/name");
-    match (resource_type, name) {
-        (_, Some(name)) if name == ANY_NAME => Ok(name),
-        (ResourceType::Cluster, None) => Ok(ANY_NAME.to_owned()),
-        (ResourceType::Cluster, Some(_)) => Err(ApiError::invalid(pointer, "name", "the cluster has no name")),
-        (_, None) => Err(ApiError::invalid(pointer, "required", "this resource needs a name, or '*' for all")),
-        (_, Some(name)) => check_name(&name, &pointer, resource_type == ResourceType::Topic).map(|()| name),
-    }
+/// Only the cluster needs no name.
+fn read_name(resource_type: ResourceType, name: Option<String>, pointer: &str) -> Result<String, ApiError> {
+    name.or_else(|| (resource_type == ResourceType::Cluster).then(|| ANY_NAME.to_owned())).ok_or_else(|| {
+        ApiError::invalid(format!("{pointer}/name"), "required", "this resource needs a name, or '*' for all")
+    })
+}
+
+fn refused(fault: AclFault, pointer: &str) -> ApiError {
+    ApiError::invalid(format!("{pointer}/{}", fault.field), fault.rule, fault.detail)
 }
 
 impl Acl {
     fn read(self, pointer: &str) -> Result<security::Acl, ApiError> {
         let Self { operation, resource_type, .. } = self;
-        let name = read_name(operation, resource_type, self.name, pointer)?;
+        let name = read_name(resource_type, self.name, pointer)?;
         let pattern_type = self.pattern_type.unwrap_or(PatternType::Literal);
-        if name == ANY_NAME && pattern_type == PatternType::Prefixed {
-            return Err(ApiError::invalid(
-                format!("{pointer}/pattern_type"),
-                "pattern",
-                "'*' means all names only as a literal",
-            ));
-        }
         let principal = read_principal(&self.principal, &format!("{pointer}/principal"))?;
         let host = read_host(self.host.as_deref(), pointer)?;
         let permission = self.permission.unwrap_or(Permission::Allow);
-        Ok(security::Acl { principal, resource_type, pattern_type, name, operation, permission, host })
+        let acl = security::Acl { principal, resource_type, pattern_type, name, operation, permission, host };
+        acl.check().map_err(|fault| refused(fault, pointer))?;
+        Ok(acl)
     }
 }
 
@@ -382,7 +367,8 @@ async fn check_acl(state: ApiState, _: Query<NoParameters>, body: Json<AclQuesti
     require_range("/groups", groups.as_ref().map_or(0, Vec::len), 0, 1_000)?;
     let groups = groups.iter().flatten().map(|group| read_principal(group, "/groups")).collect::<Result<_, _>>()?;
     let who = Identity::new(Method::Jwt, read_principal(&principal, "/principal")?, groups, None);
-    let resource = Resource { resource_type, name: &read_name(operation, resource_type, name, "")? };
+    let resource = Resource { resource_type, name: &read_name(resource_type, name, "")? };
+    resource.check(operation).map_err(|fault| refused(fault, ""))?;
     let Explanation { verdict, acls } =
         state.gateway()?.explain(&who, read_host(host.as_deref(), "")?, operation, resource)?;
     let right = format!("{principal} '{}' on {resource}", operation.as_str());

@@ -108,7 +108,8 @@ async fn consume(arguments: &Arguments, invocation: &Invocation, show: &mut Show
     let key = arguments.key.as_ref().map(|key| Bytes::copy_from_slice(key.as_bytes()));
     // With a key, the number of records to read is not known.
     let limit = arguments.limit.filter(|_| key.is_none());
-    let options = ReadOptions { follow: arguments.follow, key, limit, timeout: invocation.timeout() };
+    let options =
+        ReadOptions { follow: arguments.follow, key, limit, timeout: invocation.timeout(), ..ReadOptions::of(&topic) };
     let mut reader = Reader::open(&client, &topic.name, &spans, options).await?;
     copy(&mut reader, invocation, show, arguments.limit).await?;
     // Programs do not need the note.

@@ -178,10 +178,12 @@ fn members(look: Look, members: &[GroupMember]) -> String {
             member.member_id.as_str().into(),
             client.into(),
             instance.into(),
+            member.kafka_protocol.as_deref().unwrap_or("http").into(),
             Field::count(member.assignment.len() as u64),
         ]
     };
-    styled_table(look, &["MEMBER", "CLIENT", "INSTANCE", "PARTITIONS"], members.iter().map(row)).trim_end().to_owned()
+    let titles = ["MEMBER", "CLIENT", "INSTANCE", "PROTOCOL", "PARTITIONS"];
+    styled_table(look, &titles, members.iter().map(row)).trim_end().to_owned()
 }
 
 /// The change of one partition.

@@ -11,6 +11,8 @@ use futures_util::stream::{StreamExt, TryStreamExt, iter};
 use tidegate_client::{
     Client, ConsumedBatch, Consumer, Error, OffsetQuery, Record, StartPosition, TopicDescription, Until,
 };
+use tidegate_types::Encoding;
+use tidegate_types::topic_config::VALUE_ENCODING;
 
 use super::position::PositionArgument;
 use super::span::{Known, Range, Span};
@@ -60,6 +62,16 @@ pub(crate) struct ReadOptions {
     pub(crate) limit: Option<u64>,
     /// The value of `--timeout`.
     pub(crate) timeout: Option<Duration>,
+    /// The encoding of values that have none of their own.
+    pub(crate) encoding: Encoding,
+}
+
+impl ReadOptions {
+    /// The defaults for a topic.
+    pub(crate) fn of(topic: &TopicDescription) -> Self {
+        let encoding = topic.config.get(VALUE_ENCODING).map(|entry| Encoding::from_config(&entry.value));
+        Self { encoding: encoding.unwrap_or_default(), ..Self::default() }
+    }
 }
 
 #[derive(Debug)]
@@ -67,6 +79,7 @@ pub(crate) struct Reader {
     /// `None` if there is nothing to read.
     consumer: Option<Consumer>,
     topic: String,
+    encoding: Encoding,
     key: Option<Bytes>,
     /// The timestamp at which reading a partition ends, in milliseconds since 1970.
     end_times: HashMap<u32, i64>,
@@ -100,7 +113,14 @@ impl Reader {
         }
         let consumer = if is_empty { None } else { Some(builder.build().await?) };
         let end_times = spans.iter().filter_map(|span| Some((span.partition, span.end_time?))).collect();
-        Ok(Self { consumer, topic: topic.to_owned(), key: options.key, end_times, retries: 0 })
+        Ok(Self {
+            consumer,
+            topic: topic.to_owned(),
+            encoding: options.encoding,
+            key: options.key,
+            end_times,
+            retries: 0,
+        })
     }
 
     /// Waits for the next event; `None` at the end. The call can be cancelled.
@@ -115,7 +135,7 @@ impl Reader {
                 batch = consumer.next() => {
                     let Some(batch) = batch.map_err(|stopped| stopped.error)? else { return Ok(None) };
                     let end_time = self.end_times.get(&batch.partition).copied();
-                    let (page, is_end) = unpack(&batch, end_time, self.key.as_deref());
+                    let (page, is_end) = unpack(&batch, self.encoding, end_time, self.key.as_deref());
                     if is_end {
                         consumer.finish(&self.topic, page.partition)?;
                     }
@@ -136,14 +156,15 @@ impl Reader {
 }
 
 /// Returns the matching records of a batch, and whether `end_time` was reached.
-fn unpack(batch: &ConsumedBatch, end_time: Option<i64>, key: Option<&[u8]>) -> (Page, bool) {
+fn unpack(batch: &ConsumedBatch, encoding: Encoding, end_time: Option<i64>, key: Option<&[u8]>) -> (Page, bool) {
     let mut page = Page { partition: batch.partition, records: Vec::new(), scanned: 0 };
-    for record in batch.iter() {
+    for mut record in batch.iter() {
         if end_time.is_some_and(|time| record.timestamp.millis() >= time) {
             return (page, true);
         }
         page.scanned += 1;
         if key.is_none_or(|key| record.key == Some(key)) {
+            record.encoding = record.encoding.or(encoding);
             page.records.push(Record::from_stored(batch.partition, &record));
         }
     }

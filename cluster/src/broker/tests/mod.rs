@@ -79,6 +79,7 @@ fn config() -> BrokerConfig {
         limits: Limits::default(),
         cluster_config: std::collections::BTreeMap::new(),
         client_address: "127.0.0.1:1".to_owned(),
+        kafka_address: None,
         peer_address: None,
         roles: crate::Roles::BOTH,
         rack: None,

@@ -236,7 +236,7 @@ async fn internal_topics_belong_to_the_node() {
     let client = &node.gateway;
     let own = Gateway::new(&node.broker, Principal::NODE);
     let new = || NewTopic {
-        name: TopicName::new("__t").unwrap(),
+        name: TopicName::new("__tidegate_t").unwrap(),
         partitions: None,
         replication_factor: None,
         config: BTreeMap::new(),
@@ -248,12 +248,12 @@ async fn internal_topics_belong_to_the_node() {
     let refused = [
         produce(client).unwrap_err().code(),
         client.trim(&topic, FIRST, 1).await.unwrap_err().code(),
-        client.alter_topic("__t", TopicChange::default()).await.unwrap_err().code(),
-        client.delete_topic("__t").await.unwrap_err().code(),
+        client.alter_topic("__tidegate_t", TopicChange::default()).await.unwrap_err().code(),
+        client.delete_topic("__tidegate_t").await.unwrap_err().code(),
     ];
     assert_eq!(refused, [ErrorCode::ValidationFailed; 4]);
     assert_eq!(own.trim(&topic, FIRST, 1).await.unwrap().get(), 1);
-    own.delete_topic("__t").await.unwrap();
+    own.delete_topic("__tidegate_t").await.unwrap();
     node.stop().await;
 }
 

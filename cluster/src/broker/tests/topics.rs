@@ -90,7 +90,7 @@ async fn topics_are_created_altered_and_compared() {
     assert_eq!(code(broker.create_topic(new("a", None, &[])).await), Err(ErrorCode::TopicAlreadyExists));
     assert_eq!(code(broker.create_topic(new("b", Some(0), &[])).await), Err(ErrorCode::ValidationFailed));
     assert_eq!(code(broker.create_topic(new("b", Some(10_001), &[])).await), Err(ErrorCode::ValidationFailed));
-    assert_eq!(code(broker.create_topic(new("__b", None, &[])).await), Err(ErrorCode::ValidationFailed));
+    assert_eq!(code(broker.create_topic(new("__queue_state", None, &[])).await), Err(ErrorCode::ValidationFailed));
     assert_eq!(
         code(broker.create_topic(new("b", None, &[("retention.hours", "1")])).await),
         Err(ErrorCode::UnknownConfig)

@@ -1,13 +1,14 @@
-//! Changing the configs of the cluster.
+//! Changing the configs of the cluster and of groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidegate_types::cluster_config::{self, ConfigError};
+use tidegate_types::{GroupId, group_config};
 
 use crate::error::Error;
 use crate::gateway::Gateway;
 use crate::gateway::topics::config_violation;
-use crate::metadata::command::Command;
+use crate::metadata::command::{Command, CommandRejection};
 use crate::security::{Operation, Resource};
 
 impl Gateway {
@@ -24,6 +25,7 @@ impl Gateway {
                 self.broker.partitions().wait_for_version(version).await;
                 Ok(())
             }
+            Err(early @ CommandRejection::VersionTooLow { .. }) => Err(Error::ClusterChangeRefused(early.to_string())),
             Err(rejection) => Err(Error::Internal(format!("the cluster's configs were not changed: {rejection}"))),
         }
     }
@@ -42,6 +44,31 @@ impl Gateway {
         config.retain(|name, _| !unset.contains(name));
         config.extend(set);
         Ok(config)
+    }
+
+    /// Sets configs of a group, or with `None` resets them. This needs `alter_configs` on the cluster.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`], [`Error::ClusterChangeRefused`], or the error of the quorum.
+    pub async fn alter_group_config(
+        &self,
+        group: &GroupId,
+        config: BTreeMap<String, Option<String>>,
+    ) -> Result<(), Error> {
+        self.check_group_config(&config)?;
+        let version = self.decide(Command::AlterGroupConfig { group: group.to_string(), config }).await?;
+        self.broker.spread(version).await;
+        Ok(())
+    }
+
+    /// Checks a change of a group's configs. Changes nothing.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`].
+    pub fn check_group_config(&self, config: &BTreeMap<String, Option<String>>) -> Result<(), Error> {
+        self.authorize(Operation::AlterConfigs, Resource::CLUSTER)?;
+        let mut set = config.iter().filter_map(|(name, value)| Some((name, value.as_ref()?)));
+        set.try_for_each(|(name, value)| group_config::check(name, value).map_err(|why| config_violation(name, why)))
     }
 }
 

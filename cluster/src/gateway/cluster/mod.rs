@@ -1,6 +1,7 @@
-//! An operator's changes of the cluster: its configs, nodes and replicas.
+//! The cluster: its configs, coordinators, nodes and replicas.
 
 mod config;
+mod coordinators;
 pub(super) mod move_plan;
 pub(super) mod nodes;
 pub(super) mod replicas;

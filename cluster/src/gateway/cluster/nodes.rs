@@ -1,12 +1,16 @@
 //! An operator's changes of the nodes: members, draining, the cluster version.
 
-use tidegate_types::NodeId;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use tidegate_storage::io::DiskSpace;
+use tidegate_types::{NodeId, TopicPartition};
 
 use crate::controller::MemberChange;
 use crate::error::Error;
 use crate::gateway::Gateway;
 use crate::metadata::command::{Command, CommandRejection};
-use crate::metadata::quorum::{QuorumMembership, QuorumMetrics};
+use crate::metadata::quorum::{QuorumMembership, QuorumMetrics, QuorumProgress};
 use crate::metadata::state::MetadataState;
 use crate::security::{Operation, Resource};
 
@@ -27,7 +31,54 @@ pub struct QuorumDescription {
     pub metadata_bytes: usize,
 }
 
+/// The data directory of this node.
+#[derive(Debug, Clone)]
+pub struct DataDirectory {
+    /// Its absolute path.
+    pub path: PathBuf,
+    /// Its disk; `None` if that cannot be measured.
+    pub disk: Option<DiskSpace>,
+    /// The bytes of the segments of each open replica.
+    pub replica_bytes: BTreeMap<TopicPartition, u64>,
+}
+
 impl Gateway {
+    /// Describes the data directory of this node.
+    ///
+    /// # Errors
+    /// [`Error::Access`].
+    pub async fn describe_data_directory(&self) -> Result<DataDirectory, Error> {
+        self.authorize(Operation::Describe, Resource::CLUSTER)?;
+        let partitions = self.broker.partitions();
+        let disk = partitions.check_disk().await;
+        let root = partitions.directory();
+        let sizes = partitions.all_open().into_iter().map(|(_, open)| (open.id().clone(), open.reader().size_bytes()));
+        let path = std::path::absolute(root).unwrap_or_else(|_| root.to_owned());
+        Ok(DataDirectory { path, disk, replica_bytes: sizes.collect() })
+    }
+
+    /// Waits until this node has all changes of the metadata that were acknowledged before.
+    ///
+    /// # Errors
+    /// The error of the quorum.
+    pub async fn sync_metadata(&self) -> Result<(), Error> {
+        self.broker.quorum().barrier().await?;
+        Ok(())
+    }
+
+    /// Describes the metadata quorum as its leader sees it. This needs cluster version 8.
+    ///
+    /// # Errors
+    /// The error of the quorum.
+    pub async fn quorum_progress(&self) -> Result<QuorumProgress, Error> {
+        self.authorize(Operation::Describe, Resource::CLUSTER)?;
+        let quorum = self.broker.quorum();
+        match self.broker.controller() {
+            Some(controller) => Ok(controller.progress().await?),
+            None => Ok(QuorumProgress::new(self.node_id(), &quorum.metrics(), quorum.membership())),
+        }
+    }
+
     /// Describes the metadata quorum. The time for this grows with the metadata, so it runs on a blocking thread.
     ///
     /// # Errors

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde::Serialize;
 use tidegate_types::{LeaderEpoch, NodeId, PartitionIndex, TopicPartition};
 
 use crate::error::Error;
@@ -16,7 +17,7 @@ use crate::security::{Operation, Resource};
 pub(super) const PARTITIONS_MAX: usize = 10_000;
 
 /// A partition as a request names it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct PartitionName {
     /// The name of the topic.
     pub topic: String,
@@ -25,9 +26,10 @@ pub struct PartitionName {
 }
 
 /// The replicas that a partition is to have.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct NewMove {
     /// The partition.
+    #[serde(flatten)]
     pub partition: PartitionName,
     /// The replicas, the preferred leader first.
     pub replicas: Vec<NodeId>,
@@ -139,19 +141,7 @@ impl Gateway {
         let image = self.metadata().image;
         let ids = resolve(&image, moves.iter().map(|new| &new.partition))?;
         for (place, NewMove { replicas, .. }) in moves.iter().enumerate() {
-            let pointer = format!("/partitions/{place}/replicas");
-            if let Some(unknown) =
-                replicas.iter().find(|node| !image.nodes.get(node).is_some_and(|node| node.roles().broker))
-            {
-                return Err(violation(&pointer, "unknown-node", format!("node {unknown} is no broker of the cluster")));
-            }
-            if replicas.is_empty() || BTreeSet::from_iter(replicas).len() != replicas.len() {
-                return Err(violation(
-                    &pointer,
-                    "invalid-replicas",
-                    "a partition needs at least one replica, and each on another node",
-                ));
-            }
+            self.check_replicas(replicas, &format!("/partitions/{place}/replicas"))?;
         }
 
         let added = |NewMove { partition, replicas }: &NewMove| {
@@ -173,6 +163,32 @@ impl Gateway {
         self.authorize(Operation::Alter, Resource::CLUSTER)?;
         self.decide(Command::CancelReassignment { id }).await?;
         self.reassignment(id)
+    }
+
+    /// Gives these partitions their former replicas, if they are being moved. Other moves go on.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`], [`Error::ClusterChangeRefused`], or the error of the quorum.
+    pub async fn cancel_moves(&self, partitions: &[PartitionName]) -> Result<(), Error> {
+        self.authorize(Operation::Alter, Resource::CLUSTER)?;
+        let partitions = resolve(&self.metadata().image, partitions.iter())?.into_iter().collect();
+        self.decide(Command::CancelMoves { partitions }).await.map(drop)
+    }
+
+    /// Checks the replicas that a request has chosen for a partition, at `pointer`.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`].
+    pub fn check_replicas(&self, replicas: &[NodeId], pointer: &str) -> Result<(), Error> {
+        let image = self.metadata().image;
+        if let Some(unknown) = replicas.iter().find(|id| !image.nodes.get(id).is_some_and(|node| node.roles().broker)) {
+            return Err(violation(pointer, "unknown-node", format!("node {unknown} is no broker of the cluster")));
+        }
+        if replicas.is_empty() || BTreeSet::from_iter(replicas).len() != replicas.len() {
+            let detail = "a partition needs at least one replica, and each on another node";
+            return Err(violation(pointer, "invalid-replicas", detail));
+        }
+        Ok(())
     }
 
     /// Describes a reassignment.

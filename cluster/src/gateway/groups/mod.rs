@@ -1,6 +1,8 @@
 //! Members of consumer groups: joining, reading, leaving.
 
 pub(super) mod admin;
+mod kafka;
+mod kafka_offsets;
 pub(super) mod lag;
 mod long_poll;
 pub(super) mod member;
@@ -393,7 +395,7 @@ fn positions(cursor: &GroupCursor) -> Vec<Position> {
 
 impl Gateway {
     /// The partition whose leader coordinates a group. The topic with the groups' state is created at the first use.
-    async fn coordinator(&self, group: &GroupId) -> Result<PartitionRef, Error> {
+    pub(super) async fn coordinator(&self, group: &GroupId) -> Result<PartitionRef, Error> {
         if self.is_draining() {
             return Err(Error::Draining);
         }

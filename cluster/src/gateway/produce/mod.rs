@@ -5,6 +5,7 @@
 //! is not refused before its partitions have been asked for the records.
 
 pub(super) mod error;
+pub(super) mod in_order;
 pub(super) mod options;
 mod part;
 mod partitioner;

@@ -8,7 +8,7 @@ use tidegate_types::{BatchError, Limits, Offset, ProducerStamp, RecordBatch, Sto
 use super::Produce;
 use super::error::ProduceError;
 use super::request_identity::RequestIdentity;
-use super::topic_rules::{RecordError, RecordErrors, RecordField, RecordRule, check_limits};
+use super::topic_rules::{RecordError, RecordErrors, RecordField, RecordRule};
 use crate::error::Error;
 use crate::idempotence::{check_assigned, stamp_of_key};
 
@@ -114,7 +114,7 @@ impl Produce<'_> {
 
     /// Adds copies of batches that another log has accepted. They are written only if the partition's log ends at
     /// `expected`, and keep their offsets, timestamps and compression, but not their producer ids. The rules of the
-    /// topic do not apply to them.
+    /// topic do not apply to them, nor do the limits on keys and headers.
     ///
     /// # Errors
     /// As [`Produce::push_batches`], and [`ProduceError::CopiesOutOfPlace`].
@@ -131,7 +131,7 @@ impl Produce<'_> {
             let mut errors = RecordErrors::default();
             let copy = RecordBatch::validate_copy(&stored, |record| {
                 reader.unpacked += record_bytes(record);
-                let checked = check_limits(record, limits).and_then(|()| check_value(record).map_err(not_json));
+                let checked = check_value(record).map_err(not_json);
                 checked.map_err(|error| errors.keep(&stored, record, error))
             });
             copies.push(copy.map_err(|error| refused(copies.len(), error, errors))?);
@@ -179,7 +179,7 @@ impl<'l> BatchReader<'l> {
 
 impl RecordErrors {
     /// Keeps the error of a stored record, and returns its rule.
-    fn keep(&mut self, stored: &StoredBatch, record: &Record<'_>, error: RecordError) -> &'static str {
+    pub(super) fn keep(&mut self, stored: &StoredBatch, record: &Record<'_>, error: RecordError) -> &'static str {
         let rule = error.rule.name();
         let index = usize::try_from(record.offset.since(stored.header.first_offset())).unwrap_or(usize::MAX);
         self.push(RecordError { index, ..error });
@@ -196,7 +196,7 @@ fn not_json(reason: &'static str) -> RecordError {
 }
 
 /// The error of a batch. `errors` are those of its records that break rules; others are refused for their format.
-fn refused(batch: usize, error: BatchError, errors: RecordErrors) -> ProduceError {
+pub(super) fn refused(batch: usize, error: BatchError, errors: RecordErrors) -> ProduceError {
     let BatchError::Refused(refused) = error else { return ProduceError::Batch { batch, error } };
     let mut known = errors.listed.into_iter().peekable();
     let mut errors = RecordErrors::default();

@@ -221,6 +221,18 @@ impl<'l> TopicRules<'l> {
         Ok(if self.replaces_timestamps { self.now } else { Timestamp::from_millis(timestamp) })
     }
 
+    /// Checks a record of a Kafka client. It may lack a timestamp, and only the size of its batch limits its key and
+    /// headers.
+    #[inline]
+    pub(super) fn check_from_kafka(&self, record: &Record<'_>) -> Result<(), RecordError> {
+        // Nothing checks the value against such a mark, and a restore would refuse a wrong one.
+        if record.encoding != Encoding::Unknown {
+            return Err(RecordError::new(RecordField::Record, RecordRule::InvalidRecord, "its attributes are not 0"));
+        }
+        let timestamp = Some(record.timestamp.millis()).filter(|millis| *millis != -1);
+        self.check(record.key.is_some(), timestamp).map(drop)
+    }
+
     /// Checks a record of a stored batch.
     pub(super) fn check_stored(&self, record: &Record<'_>) -> Result<(), RecordError> {
         self.check(record.key.is_some(), Some(record.timestamp.millis()))?;
@@ -229,7 +241,7 @@ impl<'l> TopicRules<'l> {
 }
 
 /// Checks the node's limits for a stored record.
-pub(super) fn check_limits(record: &Record<'_>, limits: &Limits) -> Result<(), RecordError> {
+fn check_limits(record: &Record<'_>, limits: &Limits) -> Result<(), RecordError> {
     let key_bytes = record.key.map_or(0, <[u8]>::len);
     let headers = record.headers.len();
     let header_bytes = record.headers.encoded_len();

@@ -16,7 +16,7 @@ use crate::gateway::topics::violation;
 use crate::groups::compile;
 use crate::metadata::command::{Command, CommandRejection};
 use crate::security::logins::{Attempt, FailedLogins, Login};
-use crate::security::password::Password;
+use crate::security::password::{Password, ScramParameters};
 use crate::security::principal::Principal;
 use crate::security::{
     AccessError, AccountChange, AccountRejection, Accounts, CredentialFault, Direction, Identity, InFlight, Operation,
@@ -118,10 +118,55 @@ impl Gateway {
     /// [`CredentialFault::Invalid`]; [`AccessError::QuotaExceeded`] after too many failures from `host`;
     /// [`Error::Overloaded`].
     pub async fn verify_password(&self, name: &str, text: &str, host: IpAddr) -> Result<Identity, Error> {
-        let user = Principal::local_user(name).and_then(|principal| self.accounts().user(&principal).cloned());
-        let password = user.as_ref().and_then(|user| user.password.clone()).unwrap_or(Password::UNKNOWN);
-        let login = Login::new(host, Principal::local_user(name));
+        let (identity, password) = self.password_of(name);
         let guess = password.fingerprint(name, text);
+        let text = text.to_owned();
+        let is_correct = self.check_guess(name, host, guess, move || password.matches(&text)).await?;
+        Ok(identity.filter(|_| is_correct).ok_or(CredentialFault::Invalid)?)
+    }
+
+    /// What a client of SCRAM-SHA-256 needs to hash its password. The answer does not tell whether the user exists.
+    pub fn scram_parameters(&self, name: &str) -> ScramParameters {
+        let (_, password) = self.password_of(name);
+        password.parameters()
+    }
+
+    /// Checks a proof of SCRAM-SHA-256 for the messages `signed`. Returns the identity, and the node's signature.
+    ///
+    /// # Errors
+    /// As [`Gateway::verify_password`].
+    pub async fn verify_scram(
+        &self,
+        name: &str,
+        signed: &str,
+        proof: [u8; 32],
+        host: IpAddr,
+    ) -> Result<(Identity, Vec<u8>), Error> {
+        let (identity, password) = self.password_of(name);
+        let guess = password.key_of_proof(signed, proof);
+        let matches = password.has_key(&guess);
+        // The guess can be known as correct for another user.
+        let is_correct = self.check_guess(name, host, guess, move || matches).await? && matches;
+        Ok((identity.filter(|_| is_correct).ok_or(CredentialFault::Invalid)?, password.sign(signed)))
+    }
+
+    /// A user without a password gets one that nothing matches, with a salt that is the same on all nodes.
+    fn password_of(&self, name: &str) -> (Option<Identity>, Password) {
+        let salt = self.metadata().image.secret.map(|secret| secret.salt_of(name)).unwrap_or_default();
+        let user = Principal::local_user(name).and_then(|principal| self.accounts().user(&principal).cloned());
+        let password = user.as_ref().and_then(|user| user.password.clone()).unwrap_or(Password::unknown(salt));
+        (user.map(|user| Identity::of_user(&user)), password)
+    }
+
+    /// Whether a guess is correct. Wrong ones are counted.
+    async fn check_guess(
+        &self,
+        name: &str,
+        host: IpAddr,
+        guess: [u8; 32],
+        matches: impl FnOnce() -> bool + Send + 'static,
+    ) -> Result<bool, Error> {
+        let login = Login::new(host, Principal::local_user(name));
         let checks = self.broker.password_checks();
         let now = self.broker.fetch_context().clock.monotonic();
 
@@ -133,9 +178,8 @@ impl Gateway {
             Attempt::Correct => true,
             Attempt::Unknown => {
                 let broker = self.broker.clone();
-                let text = text.to_owned();
                 let checked = checks.check(login.clone(), move || {
-                    let matches = password.matches(&text);
+                    let matches = matches();
                     if matches {
                         broker.password_checks().logins().remember(&login, guess, now);
                     }
@@ -144,7 +188,7 @@ impl Gateway {
                 checked.await.ok_or(Error::Overloaded { what: "checks of passwords" })?
             }
         };
-        Ok(Identity::of_user(&user.filter(|_| is_correct).ok_or(CredentialFault::Invalid)?))
+        Ok(is_correct)
     }
 
     /// The wrong passwords that this node still counts, the most failures first.
@@ -226,7 +270,14 @@ impl Gateway {
     fn lacks(&self, operation: Operation, resource_type: ResourceType, what: &str, name: Option<String>) -> Error {
         let who = if self.identity().scope.is_some() { "this token of " } else { "" };
         let detail = format!("{who}{} lacks the right '{}' on {what}", self.caller(), operation.as_str());
-        AccessError::Forbidden { detail, right: Some((operation, resource_type)), name }.into()
+        let refusal = AccessError::Forbidden { detail, right: Some((operation, resource_type)), name };
+        self.caller.refusal.lock().insert(refusal).clone().into()
+    }
+
+    /// The last right that the caller has lacked since the previous call. A protocol whose responses have an error for
+    /// each part takes it for the audit.
+    pub fn take_refusal(&self) -> Option<Error> {
+        if self.is_trusted() { None } else { self.caller.refusal.lock().take().map(Error::from) }
     }
 
     /// Checks the right to read topics.

@@ -24,6 +24,9 @@ use crate::replica_manager::PlannedPartitions;
 use crate::security::principal::Principal;
 use crate::security::{Operation, Resource};
 
+/// The replicas of each new partition, the preferred leader first.
+type Assignments = Vec<Vec<NodeId>>;
+
 impl Gateway {
     /// Creates a topic. When this returns, the topic accepts records.
     ///
@@ -31,11 +34,28 @@ impl Gateway {
     /// [`Error::TopicExists`], [`Error::Invalid`], [`Error::UnknownConfig`], [`Error::TooManyPartitions`], why a
     /// partition could not be opened, or the error of the quorum. No topic is left behind.
     pub async fn create_topic(&self, new: NewTopic) -> Result<Arc<Topic>, Error> {
-        self.create(new, None).await
+        self.create(new, None, None).await
     }
 
-    /// As [`Gateway::create_topic`]. With the id that the topic has in a backup, its restore begins.
-    pub(super) async fn create(&self, new: NewTopic, saved_id: Option<TopicId>) -> Result<Arc<Topic>, Error> {
+    /// As [`Gateway::create_topic`], but the caller may have `chosen` the replicas.
+    ///
+    /// # Errors
+    /// As [`Gateway::create_topic`].
+    pub async fn create_topic_on(&self, new: NewTopic, chosen: Option<Assignments>) -> Result<Arc<Topic>, Error> {
+        self.create(new, chosen, None).await
+    }
+
+    /// Checks that [`Gateway::create_topic_on`] accepts a topic. Changes nothing.
+    ///
+    /// # Errors
+    /// As [`Gateway::create_topic`].
+    pub fn check_new_topic(&self, new: &NewTopic, chosen: Option<Assignments>) -> Result<(), Error> {
+        let (assignments, _) = self.assign_new(new, chosen)?;
+        self.plan_replicas(&assignments, self.owner().as_ref()).map(drop)
+    }
+
+    /// Checks a new topic. Returns its replicas and its replication factor.
+    fn assign_new(&self, new: &NewTopic, chosen: Option<Assignments>) -> Result<(Assignments, u16), Error> {
         self.authorize(Operation::Create, Resource::topic(new.name.as_str()))?;
         if self.is_draining() {
             return Err(Error::Draining);
@@ -44,13 +64,25 @@ impl Gateway {
         let image = self.metadata().image;
         let partitions = new.partitions.unwrap_or_else(|| image.default_partitions());
         let replication_factor = new.replication_factor.unwrap_or_else(|| image.default_replication_factor());
-        check_new(&new, partitions, replication_factor, &image)?;
+        self.check_chosen(chosen.as_ref(), partitions as usize, replication_factor)?;
+        check_new(new, partitions, replication_factor, &image)?;
         if image.topic(new.name.as_str()).is_some() {
-            return Err(Error::TopicExists(new.name));
+            return Err(Error::TopicExists(new.name.clone()));
         }
-        let assignments = Placement::new(&image, None)
-            .within(self.partition_limits())
-            .partitions(partitions as usize, replication_factor);
+        Ok((
+            chosen.unwrap_or_else(|| self.place_replicas(None, partitions as usize, replication_factor)),
+            replication_factor,
+        ))
+    }
+
+    /// As [`Gateway::create_topic_on`]. With the id that the topic has in a backup, its restore begins.
+    pub(super) async fn create(
+        &self,
+        new: NewTopic,
+        chosen: Option<Assignments>,
+        saved_id: Option<TopicId>,
+    ) -> Result<Arc<Topic>, Error> {
+        let (assignments, replication_factor) = self.assign_new(&new, chosen)?;
         let owner = self.owner();
         let _planned = self.plan_replicas(&assignments, owner.as_ref())?;
         let command = Command::CreateTopic {
@@ -78,6 +110,7 @@ impl Gateway {
                 }
             }
             Err(CommandRejection::TopicExists) => Err(Error::TopicExists(new.name)),
+            Err(early @ CommandRejection::VersionTooLow { .. }) => Err(Error::ClusterChangeRefused(early.to_string())),
             Err(rejection) => Err(Error::Internal(format!("the topic was not made: {rejection}"))),
         }
     }
@@ -116,20 +149,21 @@ impl Gateway {
     /// [`Error::TopicNotFound`], [`Error::Invalid`], [`Error::UnknownConfig`], [`Error::TooManyPartitions`], or the
     /// error of the quorum.
     pub async fn alter_topic(&self, name: &str, change: TopicChange) -> Result<Arc<Topic>, Error> {
-        self.authorize_change(name, &change)?;
-        let topic = self.topic(name)?;
-        self.check_not_internal(&topic.name)?;
-        let partition_count = topic.partition_count();
-        let added = added_partitions(partition_count, change.partitions)?;
-        let (set, unset) = split_configs(change.config)?;
-        let added = self.assign(&topic, added);
-        let _planned = self.plan_replicas(&added, topic.owner.as_ref())?;
-        let added_at = (!added.is_empty() && self.metadata().image.has_evidence()).then(|| self.broker.now());
-        match self
-            .broker
-            .propose(Command::AlterTopic { id: topic.id, partition_count, added, added_at, set, unset })
-            .await?
-        {
+        self.alter_topic_on(name, change, None).await
+    }
+
+    /// As [`Gateway::alter_topic`], but the caller may have `chosen` the replicas of the new partitions.
+    ///
+    /// # Errors
+    /// As [`Gateway::alter_topic`].
+    pub async fn alter_topic_on(
+        &self,
+        name: &str,
+        change: TopicChange,
+        chosen: Option<Assignments>,
+    ) -> Result<Arc<Topic>, Error> {
+        let (command, _planned) = self.prepare_change(name, change, chosen)?;
+        match self.broker.propose(command).await? {
             Ok(version) => {
                 self.broker.spread(version).await;
                 self.topic(name)
@@ -139,6 +173,7 @@ impl Gateway {
                 let detail = format!("somebody else has changed the number of partitions to {actual}");
                 Err(violation("/partitions", "partitions-changed", detail))
             }
+            Err(early @ CommandRejection::VersionTooLow { .. }) => Err(Error::ClusterChangeRefused(early.to_string())),
             Err(rejection) => Err(Error::Internal(format!("the topic was not changed: {rejection}"))),
         }
     }
@@ -148,27 +183,64 @@ impl Gateway {
     /// # Errors
     /// As [`Gateway::alter_topic`].
     pub async fn plan_topic_change(&self, name: &str, change: TopicChange) -> Result<TopicDescription, Error> {
-        self.authorize_change(name, &change)?;
+        self.check_topic_change(name, change.clone(), None)?;
         let mut description = self.describe_topic(name).await?;
         let topic = Arc::make_mut(&mut description.topic);
-        self.check_not_internal(&topic.name)?;
-        let added = added_partitions(topic.partition_count(), change.partitions)?;
         let (set, unset) = split_configs(change.config)?;
-        let _planned = self.plan_replicas(&self.assign(topic, added), topic.owner.as_ref())?;
         topic.overrides.retain(|name, _| !unset.contains(name));
         topic.overrides.extend(set);
         Ok(description)
     }
 
-    /// The replicas of the partitions that are added to a topic.
-    fn assign(&self, topic: &Topic, added: Range<u32>) -> Vec<Vec<NodeId>> {
-        if added.is_empty() {
+    /// Checks that [`Gateway::alter_topic_on`] accepts a change. Changes nothing.
+    ///
+    /// # Errors
+    /// As [`Gateway::alter_topic`].
+    pub fn check_topic_change(
+        &self,
+        name: &str,
+        change: TopicChange,
+        chosen: Option<Assignments>,
+    ) -> Result<(), Error> {
+        self.prepare_change(name, change, chosen).map(drop)
+    }
+
+    fn prepare_change(
+        &self,
+        name: &str,
+        change: TopicChange,
+        chosen: Option<Assignments>,
+    ) -> Result<(Command, PlannedPartitions<'_>), Error> {
+        self.authorize_change(name, &change)?;
+        let topic = self.topic(name)?;
+        self.check_not_internal(&topic.name)?;
+        let partition_count = topic.partition_count();
+        let count = added_partitions(partition_count, change.partitions)?.len();
+        let (set, unset) = split_configs(change.config)?;
+        self.check_chosen(chosen.as_ref(), count, topic.replication_factor)?;
+
+        let added = chosen.unwrap_or_else(|| self.place_replicas(Some(topic.id), count, topic.replication_factor));
+        let planned = self.plan_replicas(&added, topic.owner.as_ref())?;
+        let added_at = (!added.is_empty() && self.metadata().image.has_evidence()).then(|| self.broker.now());
+        Ok((Command::AlterTopic { id: topic.id, partition_count, added, added_at, set, unset }, planned))
+    }
+
+    /// The replicas of `count` new partitions. `topic` is `None` for a new topic.
+    fn place_replicas(&self, topic: Option<TopicId>, count: usize, replication_factor: u16) -> Assignments {
+        if count == 0 {
             return Vec::new();
         }
         let image = self.metadata().image;
-        Placement::new(&image, Some(topic.id))
-            .within(self.partition_limits())
-            .partitions(added.len(), topic.replication_factor)
+        Placement::new(&image, topic).within(self.partition_limits()).partitions(count, replication_factor)
+    }
+
+    fn check_chosen(&self, chosen: Option<&Assignments>, count: usize, replication_factor: u16) -> Result<(), Error> {
+        let Some(chosen) = chosen else { return Ok(()) };
+        if chosen.len() != count || chosen.iter().any(|replicas| replicas.len() != usize::from(replication_factor)) {
+            let detail = format!("the assignment must have {count} partitions with {replication_factor} replicas each");
+            return Err(violation("/replicas", "invalid-replicas", detail));
+        }
+        chosen.iter().try_for_each(|replicas| self.check_replicas(replicas, "/replicas"))
     }
 
     /// The most partitions that each node can open, as far as the nodes have reported it.
@@ -222,8 +294,18 @@ impl Gateway {
     /// [`Error::TopicNotFound`], [`Error::Invalid`] for internal topics, or the error of the quorum.
     pub async fn delete_topic(&self, name: &str) -> Result<(), Error> {
         let topic = self.topic_for(Operation::Delete, name)?;
+        self.delete_found_topic(&topic).await
+    }
+
+    /// Deletes this topic, and never a later one with its name.
+    ///
+    /// # Errors
+    /// As [`Gateway::delete_topic`].
+    pub async fn delete_found_topic(&self, topic: &Topic) -> Result<(), Error> {
+        let name = topic.name.as_str();
+        self.authorize(Operation::Delete, Resource::topic(name))?;
         self.check_not_internal(&topic.name)?;
-        match self.delete(&topic).await? {
+        match self.delete(topic).await? {
             Ok(()) => Ok(()),
             Err(CommandRejection::TopicNotFound) => Err(Error::TopicNotFound(name.to_owned())),
             Err(rejection) => Err(Error::Internal(format!("the topic was not deleted: {rejection}"))),

@@ -76,7 +76,7 @@ impl Gateway {
         self.check_not_internal(&name)?;
         self.check_version()?;
 
-        match self.create(new, Some(saved_id)).await {
+        match self.create(new, None, Some(saved_id)).await {
             Err(Error::TopicExists(_)) => {}
             created => return created.map(drop),
         }

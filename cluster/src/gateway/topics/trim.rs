@@ -36,7 +36,8 @@ impl Gateway {
         let of = PartitionRef::new(topic, partition);
         let partition = self.led_here(topic, partition)?;
         // A compacted topic in a backup may have had another policy before.
-        if !topic.config.cleanup_policy.delete && !topic.history.is_restoring {
+        let policy = topic.config.cleanup_policy;
+        if policy.compact && !policy.delete && !topic.history.is_restoring {
             let detail = "the topic is compacted: its records are deleted by their keys, unless cleanup.policy has 'delete' as well";
             return Err(violation("/before_offset", "compacted-topic", detail));
         }

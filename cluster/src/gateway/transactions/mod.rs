@@ -7,6 +7,7 @@
 //! | commit | the decision; with `is_visible` also all markers | an abort, or a decision that is carried out later |
 
 mod admin;
+mod kafka;
 mod results;
 pub(super) mod step;
 
@@ -293,8 +294,7 @@ impl Gateway {
     /// As [`Gateway::begin_transaction`], and [`Error::WriteTimeout`].
     pub async fn claim_transactional_id(&self, name: &TransactionalId) -> Result<i64, Error> {
         self.authorize_name(name)?;
-        let topic = self.transactions_topic().await?;
-        let at = PartitionRef::new(&topic, PartitionIndex::new(name.partition(topic.partition_count())));
+        let at = self.coordinator_of_name(name).await?;
 
         match self.ask(&at, Call::Claim { name: name.clone(), owner: self.owner(), follows: None }).await? {
             Reply::Claimed { epoch } => Ok(epoch),
@@ -341,7 +341,11 @@ impl Gateway {
         Ok(timeout)
     }
 
-    fn authorize_name(&self, name: &TransactionalId) -> Result<(), Error> {
+    /// Checks the right to use a transactional id.
+    ///
+    /// # Errors
+    /// [`Error::Access`]; [`Error::Invalid`] for a reserved name.
+    pub fn authorize_name(&self, name: &TransactionalId) -> Result<(), Error> {
         self.authorize(Operation::Write, Resource::transactional_id(name.as_str()))?;
         if name.as_str().starts_with("__") {
             let detail = "names that begin with '__' belong to the product itself";
@@ -399,6 +403,11 @@ impl Gateway {
             }
         };
         PartitionRef::new(topic, chosen)
+    }
+
+    async fn coordinator_of_name(&self, name: &TransactionalId) -> Result<PartitionRef, Error> {
+        let topic = self.transactions_topic().await?;
+        Ok(PartitionRef::new(&topic, PartitionIndex::new(name.partition(topic.partition_count()))))
     }
 
     fn coordinator_of(&self, id: TransactionId) -> Result<PartitionRef, Error> {

@@ -1,7 +1,9 @@
 //! The records of `__consumer_offsets`, in the format of Kafka 4.4.0.
 //!
 //! A key begins with its record type, a value with its version. A null value deletes the entry. Kafka's schemas are the
-//! files `OffsetCommit*.json` and `ConsumerGroup*.json` in its module `group-coordinator`.
+//! files `OffsetCommit*.json`, `GroupMetadata*.json` and `ConsumerGroup*.json` in its module `group-coordinator`.
+
+mod classic;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,8 +12,9 @@ use tidegate_types::{
 };
 
 use super::assignor::Assignment;
+use super::kafka_calls::MemberProtocol;
 pub(crate) use super::state::GroupRecord;
-use super::state::{AwaitedTopic, AwaitedTopics, CommittedOffset, GroupSubscription, Ownership};
+use super::state::{AwaitedTopic, AwaitedTopics, CommittedOffset, GroupSubscription, Ownership, nearest_offset};
 use crate::append::Marker;
 use crate::coordinator::wire::{Reader, WireError, Writer};
 use crate::security::principal::Principal;
@@ -19,6 +22,7 @@ use crate::security::principal::Principal;
 /// Kafka's numbers of record types.
 mod kind {
     pub(super) const OFFSET: i16 = 1;
+    pub(super) const BARRIER: i16 = 2;
     pub(super) const EPOCH: i16 = 3;
     pub(super) const SUBSCRIPTION: i16 = 5;
     pub(super) const TARGET_EPOCH: i16 = 6;
@@ -26,7 +30,7 @@ mod kind {
     pub(super) const OWNERSHIP: i16 = 8;
 }
 
-/// The version of offset values since Kafka 4.1; all other values have version 0.
+/// The version of offset values since Kafka 4.1; those of KIP-848 have version 0.
 const OFFSET_VERSION: i16 = 4;
 const VERSION: i16 = 0;
 
@@ -43,8 +47,18 @@ const DROPPED_AT_TAG: usize = 1_011;
 const AWAITED_TAG: usize = 1_012;
 /// The number of the transaction's step that has written an offset, unless it is 0. Since cluster version 7.
 const STEP_TAG: usize = 1_013;
+/// An empty field of an offset that one of Kafka's clients has committed. Since cluster version 8.
+const FROM_KAFKA_TAG: usize = 1_030;
 /// Kafka's number of the topic's id in an offset value.
 const TOPIC_ID_TAG: usize = 0;
+/// The session timeout of a member of KIP-848, in ms. Since cluster version 8, as are the next two.
+const CONSUMER_TAG: usize = 1_020;
+/// Kafka's number of the fields of a classic member in a subscription.
+const CLASSIC_TAG: usize = 0;
+/// Kafka's number of the epochs in which a member has got the partitions of a topic.
+const ASSIGNED_IN_TAG: usize = 0;
+
+type AssignedIn = BTreeMap<(TopicId, PartitionIndex), i32>;
 
 /// Kafka's states of a member.
 const STABLE: i8 = 0;
@@ -99,6 +113,7 @@ pub(super) fn encode_in_step(group: &GroupId, record: &GroupRecord, number: u32)
         GroupRecord::Subscription { member, value } => {
             (key(kind::SUBSCRIPTION, Some(member)), value.as_ref().map(encode_subscription))
         }
+        GroupRecord::Barrier(value) => (key(kind::BARRIER, None), value.as_deref().map(classic::encode_generation)),
         GroupRecord::Target { member, value } => (key(kind::TARGET, Some(member)), value.as_ref().map(encode_target)),
         GroupRecord::Ownership { member, value } => {
             (key(kind::OWNERSHIP, Some(member)), value.as_ref().map(encode_ownership))
@@ -115,7 +130,13 @@ pub(crate) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<(GroupId
     let kind = key.i16()?;
     if !matches!(
         kind,
-        kind::OFFSET | kind::EPOCH | kind::SUBSCRIPTION | kind::TARGET_EPOCH | kind::TARGET | kind::OWNERSHIP
+        kind::OFFSET
+            | kind::BARRIER
+            | kind::EPOCH
+            | kind::SUBSCRIPTION
+            | kind::TARGET_EPOCH
+            | kind::TARGET
+            | kind::OWNERSHIP
     ) {
         return Ok(None);
     }
@@ -135,6 +156,9 @@ pub(crate) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<(GroupId
             partition: partition(key.i32()?)?,
             value: versioned(OFFSET_VERSION)?.map(decode_offset).transpose()?.map(|(offset, _)| offset),
         },
+        kind::BARRIER => {
+            GroupRecord::Barrier(versioned(classic::GENERATION_VERSION)?.map(classic::decode_generation).transpose()?)
+        }
         kind::EPOCH => decode_epoch(versioned(VERSION)?)?,
         kind::TARGET_EPOCH => decode_target_epoch(versioned(VERSION)?)?,
         kind::SUBSCRIPTION => GroupRecord::Subscription {
@@ -143,7 +167,7 @@ pub(crate) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<(GroupId
         },
         kind::TARGET => GroupRecord::Target {
             member: member(&mut key)?,
-            value: versioned(VERSION)?.map(|mut value| assignment(&mut value)).transpose()?,
+            value: versioned(VERSION)?.map(|mut value| assignment(&mut value, &mut AssignedIn::new())).transpose()?,
         },
         _ => GroupRecord::Ownership {
             member: member(&mut key)?,
@@ -219,13 +243,14 @@ fn decode_target_epoch(value: Option<Reader<'_>>) -> Result<GroupRecord, WireErr
 
 fn encode_offset(offset: &CommittedOffset, step: u32) -> Vec<u8> {
     let mut value = Writer::new(OFFSET_VERSION);
-    value.i64(offset.next_offset.to_i64());
+    value.i64(offset.as_committed());
     value.i32(offset.leader_epoch.map_or(-1, LeaderEpoch::get));
     value.compact_string(Some(&offset.metadata));
     value.i64(offset.committed_at.millis());
     let mut tags = vec![(TOPIC_ID_TAG, offset.topic_id.get().as_bytes().to_vec())];
     tags.extend(offset.dropped_at.map(|at| (DROPPED_AT_TAG, at.millis().to_be_bytes().to_vec())));
     tags.extend((step > 0).then(|| (STEP_TAG, step.to_be_bytes().to_vec())));
+    tags.extend(offset.kafka_offset.map(|_| (FROM_KAFKA_TAG, Vec::new())));
     value.tags(&tags);
     value.finish()
 }
@@ -238,25 +263,32 @@ pub(super) fn decode_step(value: &[u8]) -> Result<u32, WireError> {
 }
 
 fn decode_offset(mut value: Reader<'_>) -> Result<(CommittedOffset, u32), WireError> {
-    let next_offset = Offset::from_i64(value.i64()?).ok_or(WireError::OutOfRange)?;
+    let number = value.i64()?;
     let leader_epoch = Some(value.i32()?).filter(|epoch| *epoch >= 0).map(LeaderEpoch::new);
     let metadata = value.compact_string()?.unwrap_or_default().to_owned();
     let committed_at = Timestamp::from_millis(value.i64()?);
     let mut topic_id = None;
     let mut dropped_at = None;
     let mut step = 0;
+    let mut kafka_offset = None;
     value.tags(|tag, mut field| {
         if tag == TOPIC_ID_TAG {
             topic_id = Some(field.topic_id()?);
         } else if tag == DROPPED_AT_TAG {
             dropped_at = Some(Timestamp::from_millis(field.i64()?));
+        } else if tag == FROM_KAFKA_TAG {
+            kafka_offset = Some(number);
         } else if tag == STEP_TAG {
             step = field.i32()?.cast_unsigned();
         }
         Ok(())
     })?;
+    let next_offset = kafka_offset.map(nearest_offset).or(Offset::from_i64(number)).ok_or(WireError::OutOfRange)?;
     let topic_id = topic_id.ok_or(WireError::OutOfRange)?;
-    Ok((CommittedOffset { next_offset, leader_epoch, metadata, committed_at, topic_id, dropped_at }, step))
+    Ok((
+        CommittedOffset { next_offset, leader_epoch, metadata, committed_at, topic_id, dropped_at, kafka_offset },
+        step,
+    ))
 }
 
 fn encode_subscription(subscription: &GroupSubscription) -> Vec<u8> {
@@ -273,7 +305,11 @@ fn encode_subscription(subscription: &GroupSubscription) -> Vec<u8> {
     value.i32(subscription.rebalance_timeout_ms);
     value.compact_string(Some(subscription.assignor.name()));
     let timeouts = [subscription.session_timeout_ms, subscription.max_poll_interval_ms];
-    let mut tags = vec![(OWN_TAG, timeouts.iter().flat_map(|timeout| timeout.to_be_bytes()).collect())];
+    let mut tags = vec![match subscription.protocol {
+        MemberProtocol::Http => (OWN_TAG, timeouts.iter().flat_map(|timeout| timeout.to_be_bytes()).collect()),
+        MemberProtocol::Consumer => (CONSUMER_TAG, subscription.session_timeout_ms.to_be_bytes().to_vec()),
+        MemberProtocol::Classic => (CLASSIC_TAG, classic::encode_member(subscription)),
+    }];
     if let Some(id) = &subscription.join_id {
         let mut field = Writer::new(VERSION);
         field.compact_string(Some(id));
@@ -297,20 +333,8 @@ fn decode_subscription(mut value: Reader<'_>) -> Result<GroupSubscription, WireE
     let rebalance_timeout_ms = value.i32()?;
     let assignor =
         value.compact_string()?.map_or(Some(Assignor::default()), Assignor::from_name).ok_or(WireError::OutOfRange)?;
-    // The values of Kafka's members, which have no own ones.
-    let mut session_timeout_ms = 45_000;
-    let mut max_poll_interval_ms = 300_000;
-    let mut join_id = None;
-    value.tags(|tag, mut field| {
-        if tag == OWN_TAG {
-            session_timeout_ms = field.i32()?;
-            max_poll_interval_ms = field.i32()?;
-        } else if tag == JOIN_ID_TAG && field.i16()? == VERSION {
-            join_id = text(field.compact_string()?);
-        }
-        Ok(())
-    })?;
-    Ok(GroupSubscription {
+
+    let mut subscription = GroupSubscription {
         instance_id,
         rack,
         client_id,
@@ -319,13 +343,30 @@ fn decode_subscription(mut value: Reader<'_>) -> Result<GroupSubscription, WireE
         topic_regex,
         rebalance_timeout_ms,
         assignor,
-        session_timeout_ms,
-        max_poll_interval_ms,
-        join_id,
-    })
+        // A record that Kafka has written has no session timeout.
+        session_timeout_ms: 45_000,
+        max_poll_interval_ms: rebalance_timeout_ms,
+        protocol: MemberProtocol::Consumer,
+        ..GroupSubscription::default()
+    };
+    value.tags(|tag, mut field| {
+        if tag == OWN_TAG {
+            subscription.protocol = MemberProtocol::Http;
+            subscription.session_timeout_ms = field.i32()?;
+            subscription.max_poll_interval_ms = field.i32()?;
+        } else if tag == CONSUMER_TAG {
+            subscription.session_timeout_ms = field.i32()?;
+        } else if tag == CLASSIC_TAG {
+            classic::decode_member(field, &mut subscription)?;
+        } else if tag == JOIN_ID_TAG && field.i16()? == VERSION {
+            subscription.join_id = text(field.compact_string()?);
+        }
+        Ok(())
+    })?;
+    Ok(subscription)
 }
 
-fn put_assignment(value: &mut Writer, assignment: &Assignment) {
+fn put_assignment(value: &mut Writer, assignment: &Assignment, assigned_in: &AssignedIn) {
     value.array(assignment.len());
     for (topic, partitions) in assignment {
         value.topic_id(*topic);
@@ -333,25 +374,37 @@ fn put_assignment(value: &mut Writer, assignment: &Assignment) {
         for partition in partitions {
             value.i32(partition.get().cast_signed());
         }
-        value.tags(&[]);
+
+        let epochs = (!assigned_in.is_empty()).then(|| {
+            let mut field = Writer::default();
+            field.array(partitions.len());
+            partitions.iter().for_each(|at| field.i32(assigned_in.get(&(*topic, *at)).copied().unwrap_or(0)));
+            (ASSIGNED_IN_TAG, field.finish())
+        });
+        value.tags(epochs.as_slice());
     }
 }
 
-fn assignment(value: &mut Reader<'_>) -> Result<Assignment, WireError> {
-    let mut assignment: BTreeMap<TopicId, BTreeSet<PartitionIndex>> = BTreeMap::new();
+fn assignment(value: &mut Reader<'_>, assigned_in: &mut AssignedIn) -> Result<Assignment, WireError> {
+    let mut assignment = Assignment::new();
     for _ in 0..value.array()? {
-        let partitions = assignment.entry(value.topic_id()?).or_default();
-        for _ in 0..value.array()? {
-            partitions.insert(partition(value.i32()?)?);
-        }
-        value.tags(|_, _| Ok(()))?;
+        let topic = value.topic_id()?;
+        let partitions = (0..value.array()?).map(|_| partition(value.i32()?)).collect::<Result<Vec<_>, _>>()?;
+        value.tags(|tag, mut field| {
+            let count = if tag == ASSIGNED_IN_TAG { field.array()? } else { 0 };
+            for partition in partitions.iter().take(count) {
+                assigned_in.insert((topic, *partition), field.i32()?);
+            }
+            Ok(())
+        })?;
+        assignment.entry(topic).or_default().extend(partitions);
     }
     Ok(assignment)
 }
 
 fn encode_target(target: &Assignment) -> Vec<u8> {
     let mut value = Writer::new(VERSION);
-    put_assignment(&mut value, target);
+    put_assignment(&mut value, target, &AssignedIn::new());
     value.tags(&[]);
     value.finish()
 }
@@ -361,8 +414,8 @@ fn encode_ownership(ownership: &Ownership) -> Vec<u8> {
     value.i32(ownership.epoch);
     value.i32(ownership.previous_epoch);
     value.i8(if ownership.revoking.is_empty() { STABLE } else { UNREVOKED_PARTITIONS });
-    put_assignment(&mut value, &ownership.assigned);
-    put_assignment(&mut value, &ownership.revoking);
+    put_assignment(&mut value, &ownership.assigned, &ownership.assigned_in);
+    put_assignment(&mut value, &ownership.revoking, &ownership.assigned_in);
     let mut tags = vec![(OWN_TAG, ownership.revocation.to_be_bytes().to_vec())];
     tags.extend(ownership.is_idle.then(|| (IDLE_TAG, Vec::new())));
     value.tags(&tags);
@@ -373,8 +426,9 @@ fn decode_ownership(mut value: Reader<'_>) -> Result<Ownership, WireError> {
     let epoch = value.i32()?;
     let previous_epoch = value.i32()?;
     let _state = value.i8()?;
-    let assigned = assignment(&mut value)?;
-    let revoking = assignment(&mut value)?;
+    let mut assigned_in = AssignedIn::new();
+    let assigned = assignment(&mut value, &mut assigned_in)?;
+    let revoking = assignment(&mut value, &mut assigned_in)?;
     let mut revocation = 0;
     let mut is_idle = false;
     value.tags(|tag, mut field| {
@@ -385,7 +439,7 @@ fn decode_ownership(mut value: Reader<'_>) -> Result<Ownership, WireError> {
         }
         Ok(())
     })?;
-    Ok(Ownership { epoch, previous_epoch, assigned, revoking, revocation, is_idle })
+    Ok(Ownership { epoch, previous_epoch, assigned, revoking, revocation, is_idle, assigned_in })
 }
 
 #[cfg(test)]

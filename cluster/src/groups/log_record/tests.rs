@@ -19,6 +19,7 @@ fn offsets_have_kafkas_bytes() {
         metadata: "my note".to_owned(),
         committed_at: Timestamp::from_millis(0x01a2_857e_186c),
         dropped_at: None,
+        kafka_offset: None,
         topic_id: TopicId::new(Uuid::from_u128(0x873b_1a84_0920_4b75_9cc9_98eb_2bd4_f2a5)),
     };
     let record = GroupRecord::Offset {

@@ -1,6 +1,7 @@
 //! Random histories of a group: members join, call, lose answers, repeat requests, leave and fall silent, while topics
 //! grow.
 
+mod kafka;
 mod owners;
 mod scenarios;
 mod time_limits;
@@ -145,6 +146,7 @@ pub(crate) fn subscription(index: usize) -> GroupSubscription {
         assignor: Assignor::default(),
         session_timeout_ms: 45_000,
         max_poll_interval_ms: 60_000,
+        ..GroupSubscription::default()
     }
 }
 

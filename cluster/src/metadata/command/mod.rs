@@ -9,14 +9,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use tidegate_types::{ClusterId, LeaderEpoch, NodeId, PartitionIndex, Timestamp, TopicId, TopicName};
+use tidegate_types::{
+    ClusterId, LeaderEpoch, NodeId, PartitionIndex, Timestamp, TopicId, TopicName, cluster_config, topic_config,
+};
 use uuid::Uuid;
 
 use super::evidence::LogTip;
 use super::history::HistoryChange;
-use super::node::NodeProcess;
+use super::node::{KafkaAddress, NodeProcess};
 use super::secret::ClusterSecret;
-use super::version::{self, ACCOUNTS, EVIDENCE, FIRST, NODES, OWNERS, TRANSACTIONS};
+use super::version::{self, ACCOUNTS, EVIDENCE, FIRST, KAFKA, NODES, OWNERS, TRANSACTIONS};
 use crate::security::principal::Principal;
 use crate::security::{
     AccountChange, AccountEntry, AccountRejection, Acl, AuditEvent, AuditKind, ResourceType, Token, TokenKind,
@@ -54,6 +56,15 @@ pub enum Command {
         /// The process that registers. Programs of cluster version 1 do not write it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         process: Option<NodeProcess>,
+    },
+    /// Gives a node its address for Kafka's clients. The next registration of the node removes the address.
+    AdvertiseKafka {
+        /// The node.
+        node_id: NodeId,
+        /// The broker epoch of the process that listens.
+        broker_epoch: u64,
+        /// The address.
+        address: KafkaAddress,
     },
     /// Begins a new leader epoch in all partitions that a node leads. In cluster version 1 each start of the node does
     /// this, because its logs may have become shorter: an offset names one record only together with an epoch.
@@ -247,6 +258,18 @@ pub enum Command {
         /// The id of the reassignment.
         id: u64,
     },
+    /// Gives these partitions their former replicas, if they are being moved.
+    CancelMoves {
+        /// The partitions.
+        partitions: BTreeSet<PartitionId>,
+    },
+    /// Changes the configs of a group, which need not exist.
+    AlterGroupConfig {
+        /// The name of the group.
+        group: String,
+        /// Configs to set, or with `None` to reset. The proposer has checked them.
+        config: BTreeMap<String, Option<String>>,
+    },
     /// Changes users, tokens, ACLs or quotas.
     Accounts(Box<AccountChange>),
     /// Changes the accounts and puts an event into the audit outbox: both, or neither.
@@ -298,6 +321,16 @@ impl Command {
     /// read it.
     pub fn cluster_version(&self) -> u8 {
         match self {
+            Self::AdvertiseKafka { .. } | Self::CancelMoves { .. } | Self::AlterGroupConfig { .. } => KAFKA,
+            // Earlier programs take each such topic for an internal one.
+            Self::CreateTopic { name, .. } if name.as_str().starts_with("__") && !name.is_internal() => KAFKA,
+            Self::CreateTopic { overrides: set, .. }
+            | Self::AlterTopic { set, .. }
+            | Self::AlterClusterConfig { set, .. }
+                if set.iter().any(|(name, value)| is_config_of_kafka(name, value)) =>
+            {
+                KAFKA
+            }
             Self::CreateTopic { saved_id: Some(_), .. } | Self::CreateTopic { owner: Some(_), .. } => OWNERS,
             Self::AlterHistory { .. } | Self::AgeLeaderEpochs { .. } => OWNERS,
             Self::InitCluster { .. }
@@ -335,6 +368,18 @@ impl Command {
             | Self::AcceptLoss { .. }
             | Self::RecoverFrom { .. } => EVIDENCE,
         }
+    }
+}
+
+/// Whether programs before cluster version 8 would ignore this config or this value.
+fn is_config_of_kafka(name: &str, value: &str) -> bool {
+    match name {
+        topic_config::VALUE_ENCODING | cluster_config::AUTO_CREATE_TOPICS | cluster_config::REASSIGNMENT_THROTTLE => {
+            true
+        }
+        "cleanup.policy" | "log.cleanup.policy" => value.is_empty(),
+        "max.message.bytes" | "message.max.bytes" => value.parse().is_ok_and(|bytes: i64| bytes < 1024),
+        _ => name.starts_with("group."),
     }
 }
 
@@ -505,6 +550,9 @@ pub enum CommandRejection {
         /// The partition.
         partition: PartitionIndex,
     },
+    /// The maximum number of groups has configs.
+    #[error("no more groups can have configs; reset those of a group that is no longer used")]
+    TooManyGroupConfigs,
     /// The audit outbox has no room for the event.
     #[error("the audit outbox is full")]
     AuditOutboxFull,

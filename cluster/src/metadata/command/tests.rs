@@ -210,3 +210,16 @@ fn rights_on_transactional_ids_need_version_7() {
         assert_eq!(Command::AuditedAccounts { change, event: event.clone() }.cluster_version(), TRANSACTIONS);
     }
 }
+
+/// The stored form of the commands for Kafka's clients does not change, and none is written before cluster version 8.
+#[test]
+fn commands_of_version_8_keep_their_bytes() {
+    for json in [
+        r#"{"advertise_kafka":{"node_id":1,"broker_epoch":7,"address":{"host":"h","port":9092}}}"#,
+        r#"{"alter_cluster_config":{"set":{"auto.create.topics.enable":"true"}}}"#,
+    ] {
+        let command: Command = serde_json::from_str(json).unwrap();
+        assert_eq!(serde_json::to_string(&command).unwrap(), json);
+        assert_eq!(command.cluster_version(), KAFKA);
+    }
+}

@@ -37,7 +37,9 @@ use super::image::{MetadataImage, VersionedImage};
 pub use self::raft_config::{Bootstrap, RaftConfig, RaftSnapshotPolicy, RaftTimeouts};
 pub use self::raft_quorum::RaftQuorum;
 pub(crate) use self::stamps::{Stamp, StampPace};
-pub use self::status::{QuorumError, QuorumMember, QuorumMembership, QuorumMetrics, QuorumRole};
+pub use self::status::{
+    MemberProgress, QuorumError, QuorumMember, QuorumMembership, QuorumMetrics, QuorumProgress, QuorumRole,
+};
 
 /// The cluster's metadata: replicated, and changed by commands.
 pub trait MetadataQuorum: Send + Sync + fmt::Debug {

@@ -113,3 +113,45 @@ pub struct QuorumMetrics {
     /// The error that has stopped the quorum on this node, if there was one. Only a restart of the node helps.
     pub failure: Option<String>,
 }
+
+/// How far the members have copied the metadata log. Nodes send it to each other, so its fields are never renamed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QuorumProgress {
+    /// The leader of the quorum.
+    pub leader: NodeId,
+    /// The Raft term.
+    pub term: u64,
+    /// The last entry that the leader has applied.
+    pub applied_index: Option<u64>,
+    /// The voters and the learners, by id.
+    pub members: Vec<MemberProgress>,
+}
+
+/// A [`QuorumMember`] as the leader sees it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberProgress {
+    /// The node.
+    pub node_id: NodeId,
+    /// Whether it votes.
+    pub is_voter: bool,
+    /// The address for its peers; `None` if it accepts no peers.
+    pub peer_address: Option<String>,
+    /// The id of its metadata store.
+    pub store_id: Uuid,
+    /// The last entry of the log that it is known to have.
+    pub matched_index: Option<u64>,
+}
+
+impl QuorumProgress {
+    /// Combines what the node `leader` knows.
+    pub(crate) fn new(leader: NodeId, metrics: &QuorumMetrics, membership: QuorumMembership) -> Self {
+        let members = membership.members.into_iter().map(|(node_id, member)| MemberProgress {
+            node_id,
+            is_voter: membership.voters.contains(&node_id),
+            peer_address: member.peer_address,
+            store_id: member.store_id,
+            matched_index: if node_id == leader { metrics.last_log_index } else { member.matched_index },
+        });
+        Self { leader, term: metrics.term, applied_index: metrics.applied_index, members: members.collect() }
+    }
+}

@@ -25,7 +25,7 @@ impl MetadataState {
         match change {
             HistoryChange::BeginRestore { saved_id } => {
                 history.is_restoring = true;
-                if self.image.topics.values().all(|other| other.public_id() != *saved_id) {
+                if self.image.topic_by_id(*saved_id).is_none() {
                     history.kept_id = Some(*saved_id);
                 }
             }

@@ -20,13 +20,15 @@ use tidegate_types::{ClusterId, LeaderEpoch, NodeId, Timestamp, TopicId, TopicNa
 use super::command::{Command, CommandRejection, CommandResult};
 use super::election::Effect;
 use super::history::HistoryChange;
-use super::image::{ClusterSecret, Growth, MetadataImage, Node, NodeState, PartitionState, Producer, Topic};
+use super::image::{ClusterSecret, Growth, MetadataImage, Node, PartitionState, Producer, Topic};
 use super::records::{self, ClusterRecord, ProducerRecord};
 use crate::security::AccountChange;
 use crate::security::principal::Principal;
 
 /// Deleted topics that are remembered.
 const DELETED_TOPICS_MAX: usize = 1_000;
+/// Groups with configs. One record has them all.
+const GROUP_CONFIGS_MAX: usize = 1_000;
 
 /// The metadata after the entries that were applied so far.
 ///
@@ -90,18 +92,15 @@ impl MetadataState {
             Cmd::AlterClusterConfig { set, unset } => self.reconfigure(set, unset, changes)?,
             Cmd::RegisterNode { node_id, client_address, peer_address, rack, directory_id, process } => {
                 let node = Node {
-                    node_id: *node_id,
-                    client_address: client_address.clone(),
                     peer_address: peer_address.clone(),
                     rack: rack.clone(),
-                    directory_id: *directory_id,
-                    broker_epoch: index,
                     process: process.clone(),
-                    state: NodeState::Online,
-                    since: 0,
-                    is_drained: false,
+                    ..Node::new(*node_id, client_address.clone(), *directory_id, index)
                 };
                 self.register_node(node, changes)?;
+            }
+            Cmd::AdvertiseKafka { node_id, broker_epoch, address } => {
+                self.advertise_kafka(*node_id, *broker_epoch, address, changes)?
             }
             Cmd::UnfenceNode { node_id, since, lost, failed } => {
                 self.unfence_node(index, (*node_id, *since), lost, failed, changes)?
@@ -133,6 +132,8 @@ impl MetadataState {
             Cmd::ElectLeaders { kind, partitions } => self.elect_leaders(*kind, partitions.as_deref(), changes),
             Cmd::Reassign { moves, throttle } => self.reassign(index, moves, *throttle, changes)?,
             Cmd::CancelReassignment { id } => self.cancel_reassignment(*id, changes)?,
+            Cmd::CancelMoves { partitions } => self.cancel_moves(|id, _| partitions.contains(&id), changes)?,
+            Cmd::AlterGroupConfig { group, config } => changes.add(self.alter_group_config(group, config)?),
             Cmd::ClaimProducerIds { first, count } => changes.add(self.claim_producer_ids(*first, *count)?),
             Cmd::BindProducer { name, producer_id, epoch } => {
                 changes.add(self.bind_producer(name, *producer_id, *epoch)?)
@@ -217,6 +218,24 @@ impl MetadataState {
                 Arc::make_mut(topic).config = config;
             }
         }
+    }
+
+    fn alter_group_config(
+        &mut self,
+        group: &str,
+        change: &BTreeMap<String, Option<String>>,
+    ) -> Result<MetadataKey, CommandRejection> {
+        let mut all = BTreeMap::clone(&self.image.group_configs);
+        let config = all.entry(group.to_owned()).or_default();
+        config.retain(|name, _| !change.contains_key(name));
+        config.extend(change.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))));
+
+        all.retain(|_, config| !config.is_empty());
+        if all.len() > GROUP_CONFIGS_MAX {
+            return Err(CommandRejection::TooManyGroupConfigs);
+        }
+        self.image_mut().group_configs = Arc::new(all);
+        Ok(MetadataKey::Cluster)
     }
 
     fn put_node(&mut self, node: Node) {
@@ -305,7 +324,9 @@ impl MetadataState {
     fn delete_topic(&mut self, id: TopicId, changes: &mut Changes) -> Result<(), CommandRejection> {
         let name = self.names.remove(&id).ok_or(CommandRejection::TopicNotFound)?;
         let image = self.image_mut();
-        image.topics.remove(&name);
+        if let Some(topic) = image.topics.remove(&name) {
+            Arc::make_mut(&mut image.public_ids).remove(&topic.public_id());
+        }
         changes.add(MetadataKey::Topic(id));
 
         if image.has_evidence() {
@@ -374,7 +395,17 @@ impl MetadataState {
 
     fn put_topic(&mut self, topic: Arc<Topic>) {
         self.names.insert(topic.id, topic.name.clone());
-        self.image_mut().topics.insert(topic.name.clone(), topic);
+        let image = self.image_mut();
+        let id_before = image.topics.get(&topic.name).map(|before| before.public_id());
+
+        if id_before != Some(topic.public_id()) {
+            let ids = Arc::make_mut(&mut image.public_ids);
+            if let Some(id) = id_before {
+                ids.remove(&id);
+            }
+            ids.insert(topic.public_id(), topic.name.clone());
+        }
+        image.topics.insert(topic.name.clone(), topic);
     }
 
     fn restore_cluster(&mut self, cluster: &ClusterRecord) {
@@ -386,6 +417,7 @@ impl MetadataState {
         image.cluster_version = cluster.version;
         image.reassignments = cluster.reassignments.clone();
         image.deleted_topics = cluster.deleted_topics.clone();
+        image.group_configs = Arc::new(cluster.group_configs.clone());
         self.configure(cluster.config.clone());
     }
 

@@ -10,7 +10,7 @@ use super::{Changes, MetadataState};
 use crate::metadata::command::{CommandRejection, PartitionId};
 use crate::metadata::election::Effect;
 use crate::metadata::evidence::{Doubt, Evidence};
-use crate::metadata::image::{Node, NodeState};
+use crate::metadata::image::{KafkaAddress, Node, NodeState};
 use crate::metadata::version;
 
 /// A recovery raises each leader epoch by this much, because clients may have seen epochs that the remaining node has
@@ -52,6 +52,17 @@ impl MetadataState {
             };
             rules.distrust(partition, node_id, doubt);
         });
+        Ok(())
+    }
+
+    pub(super) fn advertise_kafka(
+        &mut self,
+        node_id: NodeId,
+        broker_epoch: u64,
+        address: &KafkaAddress,
+        changes: &mut Changes,
+    ) -> Result<(), CommandRejection> {
+        self.node_if(node_id, |node| node.broker_epoch == broker_epoch, changes)?.kafka_address = Some(address.clone());
         Ok(())
     }
 

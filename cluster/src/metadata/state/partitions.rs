@@ -186,20 +186,35 @@ impl MetadataState {
     }
 
     pub(super) fn cancel_reassignment(&mut self, id: u64, changes: &mut Changes) -> Result<(), CommandRejection> {
-        let is_moved =
-            |partition: &PartitionState| partition.moving.as_ref().is_some_and(|moving| moving.reassignment == id);
-        let mut is_running = false;
-        for (topic, index, partition) in self.image.partitions().filter(|(.., partition)| is_moved(partition)) {
-            is_running = true;
+        if !self.image.reassignments.contains_key(&id) {
+            return Err(CommandRejection::ReassignmentNotFound);
+        }
+        self.cancel_moves(|_, moving| moving.reassignment == id, changes)
+    }
+
+    /// Cancels all moves that `is_meant` selects, or none.
+    pub(super) fn cancel_moves(
+        &mut self,
+        is_meant: impl Fn(PartitionId, &PartitionMove) -> bool,
+        changes: &mut Changes,
+    ) -> Result<(), CommandRejection> {
+        let mut cancelled = BTreeSet::new();
+        for (topic, index, partition) in self.image.partitions() {
+            let Some(moving) = partition.moving.as_deref().filter(|it| is_meant((topic.id, index), it)) else {
+                continue;
+            };
             let complete: Vec<_> = partition.in_sync.iter().chain(&partition.eligible).collect();
-            if !complete.is_empty() && !complete.iter().any(|node| partition.settled_replicas().contains(node)) {
+            if !complete.is_empty() && !complete.iter().any(|node| moving.origin.contains(node)) {
                 return Err(CommandRejection::CancelLosesRecords { topic: topic.name.clone(), partition: index });
             }
+            cancelled.insert(moving.reassignment);
         }
-        self.image_mut().reassignments.get_mut(&id).ok_or(CommandRejection::ReassignmentNotFound)?.is_cancelled |=
-            is_running;
-        self.settle_all(changes, |_, _, partition| {
-            if let Some(moving) = partition.moving.take_if(|moving| moving.reassignment == id) {
+
+        for (id, reassignment) in &mut self.image_mut().reassignments {
+            reassignment.is_cancelled |= cancelled.contains(id);
+        }
+        self.settle_all(changes, |_, id, partition| {
+            if let Some(moving) = partition.moving.take_if(|moving| is_meant(id, moving)) {
                 set_replicas(partition, moving.origin);
             }
         });

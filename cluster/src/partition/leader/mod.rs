@@ -24,7 +24,7 @@ use super::role::{Assignment, ReplicaProgress, RoleChange};
 use super::write_batch::WriteBatch;
 use crate::append::{Acks, Append, AppendReceipt, AppendReply, DuplicateStatus, Marker, Payload};
 use crate::error::Error;
-use crate::idempotence::{Decision, ReorderBuffer, decide};
+use crate::idempotence::{Decision, FirstSequences, ReorderBuffer, decide};
 use crate::metadata::image::BoundEpochs;
 
 /// What the decisions depend on besides the log.
@@ -49,6 +49,7 @@ pub(super) struct LeaderContext<'a> {
 pub(super) struct Leader {
     queue: VecDeque<Append>,
     held: ReorderBuffer,
+    first_sequences: FirstSequences,
     pending: PendingAcks,
     high_watermark: HighWatermark,
     keys: SharedIdempotencyKeys,
@@ -60,6 +61,7 @@ impl Leader {
         Self {
             queue: VecDeque::new(),
             held: ReorderBuffer::default(),
+            first_sequences: FirstSequences::default(),
             pending: PendingAcks::default(),
             high_watermark: HighWatermark::synced(durability, assignment, log.log_start(), log.log_end()),
             keys: log.producers().keys().clone(),
@@ -193,18 +195,22 @@ impl Leader {
         if let Some(expected) = required_offset.filter(|expected| *expected != write.end()) {
             return append.reply.send(Err(Error::OffsetMismatch { expected, end: write.end() }));
         }
-        let decision = decide(&append, state, context.bound_epochs);
+        let mut decision = decide(&append, state, context.bound_epochs);
+        if let Some((stamp, _)) = append.stamps.first().filter(|_| append.is_in_order) {
+            decision = decision.in_order(*stamp, &mut self.first_sequences, context.instant);
+        }
         let shortage =
             self.high_watermark.shortage().filter(|_| append.reply.acks == Acks::All && append.payload.is_some());
         if let (Decision::Write, Some((in_sync, needed))) = (&decision, shortage) {
             return append.reply.send(Err(Error::NotEnoughReplicas { in_sync, needed }));
         }
+        let epoch = self.offsets().role.epoch();
         let (first, last, origin) = match decision {
             Decision::Write if append.known_partitions.is_some_and(|known| known < context.partition_count) => {
                 return append.reply.send(Err(Error::PartitionsAdded));
             }
             // After the search for duplicates: the first copy of a request has made its own condition false.
-            Decision::Write => match transactions::check(&append, state, context.deleted_end, write.end()) {
+            Decision::Write => match transactions::check(&append, state, context.deleted_end, write.end(), epoch) {
                 Ok(()) => return self.write(append, None, write, state, context),
                 Err(error) => return append.reply.send(Err(error)),
             },
@@ -218,6 +224,10 @@ impl Leader {
                 (below.saturating_sub(1), below.saturating_sub(1), DuplicateStatus::Forgotten)
             }
         };
+        if let Err(error) = transactions::check_duplicate(&append, first, state) {
+            return append.reply.send(Err(error));
+        }
+
         metrics::counter!("tidegate_produce_replays_total").increment(1);
         let receipt = AppendReceipt {
             base_offset: first,

@@ -1,11 +1,13 @@
 //! The leader's rules for batches of transactions, for markers, and for conditions. Each gets the producers as they are
 //! after all earlier appends.
 
+use tidegate_storage::DuplicateCheck;
 use tidegate_storage::producer_state::PlannedState;
-use tidegate_types::{Offset, ProducerStamp, RecordBatch};
+use tidegate_types::{LeaderEpoch, Offset, ProducerStamp, RecordBatch};
 
 use crate::append::{Append, Marker, Payload};
 use crate::error::{Error, TransactionError};
+use crate::passes::TransactionPass;
 
 /// Checks an append that is no duplicate.
 pub(super) fn check(
@@ -13,7 +15,12 @@ pub(super) fn check(
     state: &PlannedState<'_>,
     deleted_end: Offset,
     log_end: Offset,
+    epoch: Option<LeaderEpoch>,
 ) -> Result<(), Error> {
+    // The client repeats its batch, and then gets the coordinator's answer.
+    if append.pass.as_ref().is_some_and(|pass| !pass.is_valid() || Some(pass.leader_epoch()) != epoch) {
+        return Err(Error::Transaction(TransactionError::Conflict));
+    }
     // Copies may leave out offsets, and a follower takes no gap behind an open transaction.
     if append.payload.as_ref().and_then(Payload::required_offset).is_some() && state.has_other_open(None) {
         return Err(Error::Transaction(TransactionError::Conflict));
@@ -21,7 +28,7 @@ pub(super) fn check(
 
     let stamp = append.transactional_batch().and_then(RecordBatch::producer);
     if let Some(stamp) = stamp {
-        check_batch(stamp, state)?;
+        check_batch(stamp, append.pass.as_ref(), state)?;
     }
     if let Some(expected) = append.expected_offset {
         check_condition(expected, stamp.map(|stamp| stamp.id), state, deleted_end, log_end)
@@ -30,10 +37,30 @@ pub(super) fn check(
     Ok(())
 }
 
-fn check_batch(stamp: ProducerStamp, state: &PlannedState<'_>) -> Result<(), Error> {
+/// Checks an append whose sequences are written at `offset`. If that was in an earlier transaction, the client uses
+/// them again after a lost answer. With an acknowledgement, it would commit without these records.
+pub(super) fn check_duplicate(append: &Append, offset: Offset, state: &PlannedState<'_>) -> Result<(), Error> {
+    let Some((pass, &(stamp, _))) = append.pass.as_ref().zip(append.stamps.first()) else { return Ok(()) };
+    if state.open(stamp.id).is_some_and(|open| open.first_offset <= offset) {
+        return Ok(());
+    }
+
+    // No duplicate has so many records, so the check names the next sequence.
+    Err(match state.check(stamp, u32::MAX) {
+        DuplicateCheck::Gap { expected } if pass.is_valid() => {
+            Error::SequenceGap { expected, received: stamp.sequence }
+        }
+        _ => Error::Transaction(TransactionError::Conflict),
+    })
+}
+
+fn check_batch(stamp: ProducerStamp, pass: Option<&TransactionPass>, state: &PlannedState<'_>) -> Result<(), Error> {
+    // The partition may have forgotten a producer that keeps its epoch.
+    let goes_on = |pass: &TransactionPass| pass.holder().keeps_epoch || state.check(stamp, 1) == DuplicateCheck::New;
     match state.open(stamp.id) {
         // A log has one transaction for each producer id, so one marker would end both.
         Some(open) if open.producer.epoch != stamp.epoch => Err(Error::Transaction(TransactionError::Conflict)),
+        None if pass.is_some_and(goes_on) => Ok(()),
         // The earlier batches are lost or aborted, so a commit would have only a part.
         None if stamp.sequence > 0 => Err(Error::SequenceGap { expected: 0, received: stamp.sequence }),
         _ => Ok(()),

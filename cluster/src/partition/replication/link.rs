@@ -130,7 +130,7 @@ impl Links {
         let state = image.topic(id.topic.as_str()).and_then(|topic| topic.partition(id.partition));
         let moving = state.filter(|state| !state.in_sync.contains(&me)).and_then(|state| state.moving.as_ref());
         let until = moving.filter(|moving| bytes > 0 && !moving.origin.contains(&me)).and_then(|moving| {
-            let rate = image.reassignments.get(&moving.reassignment)?.throttle?.max(1);
+            let rate = image.throttle_of(moving.reassignment)?.max(1);
             let mut throttled = self.throttled_until.lock();
             let now = Instant::now();
             throttled.retain(|_, until| *until > now);

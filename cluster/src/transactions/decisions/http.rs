@@ -258,6 +258,8 @@ impl Transactions {
         // By the clock, an epoch is also above those from before the name has expired.
         let mut producer = self.take_or_new(name);
         let epoch = step.wall.millis().max(last.unwrap_or(0).saturating_add(1));
+        // One of Kafka's clients may have used sequences of the current epoch.
+        producer.is_spent |= producer.holder == Holder::Kafka;
         producer.holder = Holder::Http { epoch };
         producer.owner = owner;
         producer.updated_at = step.wall;

@@ -15,7 +15,7 @@ use super::calls::{Call, OpenInPartition, Reply, Write};
 use super::log_record::{self, LogRecord};
 use super::outcomes::Outcomes;
 use super::producers::Producers;
-use super::state::{ENTRY_BYTES, Holder, Phase, Producer, Transaction, age};
+use super::state::{ENTRY_BYTES, Holder, LastRequest, Phase, Producer, Transaction, age};
 use crate::append::Marker;
 use crate::coordinator::wire::WireError;
 use crate::error::{AbortReason, Error};
@@ -142,7 +142,8 @@ impl Transactions {
     /// Ends the replay. Decisions are carried out, and open transactions keep their deadlines.
     pub(super) fn begin(&mut self, step: &mut Step) {
         for name in self.producers.names(|producer| producer.unfinished().is_some()) {
-            self.producers.change(&name, |Producer { transaction, timeout, .. }| {
+            self.producers.change(&name, |Producer { transaction, timeout, last_request, .. }| {
+                *last_request = Some(LastRequest { connection: None, not_after: step.now });
                 if let Some(open) = transaction.as_mut().filter(|it| it.phase == Phase::Open) {
                     open.deadline = Some(step.now + timeout.saturating_sub(age(open.id.begun_at, step.wall)));
                 }
@@ -179,7 +180,15 @@ impl Transactions {
             Call::Commit { id, access, steps } => self.commit(id, &access, steps, step),
             Call::Abort { id, access } => self.abort(id, &access, step),
             Call::Claim { name, owner, follows } => self.claim(&name, owner, follows, step),
-            Call::Kafka { name, call } => self.answer_kafka(&name, call, step),
+            Call::Kafka { name, call, connection } => {
+                let decision = self.answer_kafka(&name, call, connection, step);
+                // The transaction goes on with the next coordinator, so a replaced one must give no answer.
+                if !matches!(decision, Ok(Decision { reply: Reply::Busy | Reply::Seal { .. }, .. })) {
+                    self.confirm(step);
+                }
+                decision
+            }
+            Call::Names { only } => Ok(self.describe_names(only.as_ref()).now()),
             Call::FindOrphans { open } => Ok(self.find_orphans(open, step).now()),
             Call::Describe { id, access } => self.describe(id, &access, step),
             Call::List { access } => {
@@ -264,6 +273,7 @@ impl Transactions {
 
         let id = transaction.id;
         producer.timeout = timeout;
+        producer.replaced = None;
         producer.updated_at = step.wall;
         self.producers.insert(name, producer);
         id

@@ -101,7 +101,7 @@ fn first_offset(attempt: usize) -> Offset {
 impl Model {
     fn new(client: Client) -> Self {
         let mut first = Coordinator::new();
-        let init = first.call(kafka(KafkaCall::Init { owner: None, timeout: TIMEOUT })).unwrap();
+        let init = first.call(kafka(INIT)).unwrap();
         let Reply::Producer(producer) = init.reply else { panic!("{init:?}") };
         let coordinators = vec![first];
         Self { client, coordinators, numbers: HashMap::new(), effects: HashMap::new(), markers: Vec::new(), producer }
@@ -156,11 +156,8 @@ impl Model {
                 }
             }
             Request::End { id, attempt, outcome, first_offsets } => {
-                let first_offsets = Some(first_offsets);
                 let result = match (self.client, outcome) {
-                    (Client::OldKafka, _) => {
-                        coordinator.call(kafka(KafkaCall::End { producer: id.producer, outcome, first_offsets }))
-                    }
+                    (Client::OldKafka, _) => coordinator.seal_and_end(id.producer, outcome, first_offsets),
                     (_, Outcome::Abort) => coordinator.call(Call::Abort { id, access: CALLER }),
                     (_, Outcome::Commit) => coordinator
                         .call(Call::EndStep { id, attempt, written: Some(written("")) })
@@ -183,7 +180,7 @@ impl Model {
         let call = match self.client {
             Client::Repeating => Call::Begin(keyed(7, attempt)),
             Client::Long | Client::Overlapping => Call::Begin(long()),
-            Client::OldKafka => kafka(KafkaCall::Add { producer: self.producer, partitions }),
+            Client::OldKafka => kafka(KafkaCall::Add { producer: self.producer, partitions, group: None }),
         };
         match coordinator.call(call).unwrap().reply {
             Reply::Begun(id) => {
@@ -191,7 +188,7 @@ impl Model {
                 Some(id)
             }
             Reply::Producer(producer) => {
-                Some(TransactionId { begun_at: coordinator.wall, producer, is_single_request: false })
+                Some(TransactionId { begun_at: coordinator.wall, producer, is_single_request: true })
             }
             _ => None,
         }

@@ -6,16 +6,19 @@ mod scenarios;
 use std::time::Duration;
 
 use tidegate_types::topic_config::Durability;
-use tidegate_types::{LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, TopicId, TopicName, TransactionalId};
+use tidegate_types::{
+    LeaderEpoch, NodeId, Offset, Outcome, PartitionIndex, ProducerEpoch, Timestamp, TopicId, TopicName, TransactionalId,
+};
 use tokio::time::Instant;
 
-use super::calls::{Access, Begin, Call, KafkaCall, PlannedBatch, RequestKey, Write, Written};
+use super::calls::{Access, Begin, Call, KafkaCall, PlannedBatch, Reply, RequestKey, Sealed, Write, Written};
 use super::decisions::{Decision, Step, Transactions};
 use super::log_record::LogRecord;
 use crate::error::Error;
 use crate::forward::PartitionRef;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
+const INIT: KafkaCall = KafkaCall::Init { owner: None, timeout: TIMEOUT, presented: None };
 const CALLER: Access = Access { caller: None, scope: None, reaches_all: false };
 
 /// A coordinator whose writes all succeed.
@@ -46,6 +49,19 @@ impl Coordinator {
         self.step(|machine, step| machine.answer(call, step))
     }
 
+    /// Ends the transaction of a client that keeps its epoch.
+    fn seal_and_end(
+        &mut self,
+        producer: ProducerEpoch,
+        outcome: Outcome,
+        first_offsets: Vec<(PartitionRef, Offset)>,
+    ) -> Result<Decision, Error> {
+        let end = |sealed| kafka(KafkaCall::End { producer, outcome, keeps_epoch: true, sealed });
+        let first = self.call(end(None))?;
+        let Reply::Seal { round, .. } = first.reply else { return Ok(first) };
+        self.call(end(Some(Sealed { round, first_offsets })))
+    }
+
     /// Replaces the machine by one that knows only the log.
     fn fail_over(&mut self) {
         self.epoch += 1;
@@ -68,7 +84,7 @@ fn name() -> TransactionalId {
 }
 
 fn kafka(call: KafkaCall) -> Call {
-    Call::Kafka { name: name(), call }
+    Call::Kafka { name: name(), call, connection: None }
 }
 
 /// One record for each of two partitions.

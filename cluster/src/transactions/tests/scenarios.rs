@@ -3,8 +3,10 @@
 use tidegate_types::{ErrorCode, Outcome, ProducerEpoch, TransactionId};
 
 use super::*;
+use crate::coordinator::StateMachine as _;
 use crate::error::{AbortReason, TransactionError};
 use crate::security::principal::Principal;
+use crate::transactions::TransactionCoordinator;
 use crate::transactions::calls::{Ended, NamedProducer, Reply};
 use crate::transactions::keys::{KEY_LIFETIME, Keys, WINDOW};
 use crate::transactions::log_record::{decode, encode};
@@ -83,8 +85,6 @@ impl Coordinator {
     }
 }
 
-const INIT: KafkaCall = KafkaCall::Init { owner: None, timeout: TIMEOUT };
-
 fn of(user: &str, begin: Begin) -> Begin {
     Begin { access: Access { caller: Principal::user(user), ..CALLER }, ..begin }
 }
@@ -94,11 +94,11 @@ fn claim() -> Call {
 }
 
 fn add(producer: ProducerEpoch) -> KafkaCall {
-    KafkaCall::Add { producer, partitions: vec![partition(0)] }
+    KafkaCall::Add { producer, partitions: vec![partition(0)], group: None }
 }
 
 fn end(producer: ProducerEpoch) -> KafkaCall {
-    KafkaCall::End { producer, outcome: Outcome::Commit, first_offsets: None }
+    KafkaCall::End { producer, outcome: Outcome::Commit, keeps_epoch: false, sealed: None }
 }
 
 /// No timer has run in between, and the wall clock does not count.
@@ -266,6 +266,66 @@ fn steps_have_a_limit_on_their_results_and_on_their_time() {
     assert_eq!(coordinator.commit(ids[49]), Ok(()));
 }
 
+/// A partition may have taken a batch since its seal: it has got a pass, or another coordinator may have given one.
+#[test]
+fn a_pass_or_a_failover_makes_the_seals_worthless() {
+    let mut coordinator = Coordinator::new();
+    let producer = coordinator.kafka(INIT).unwrap();
+    coordinator.kafka(add(producer)).unwrap();
+    let next_round = |coordinator: &mut Coordinator, round: Option<u64>| {
+        let sealed = round.map(|round| Sealed { round, first_offsets: Vec::new() });
+        let end = KafkaCall::End { producer, outcome: Outcome::Abort, keeps_epoch: true, sealed };
+        if let Reply::Seal { round, .. } = coordinator.ask(kafka(end)).unwrap() { Some(round) } else { None }
+    };
+
+    let verify = KafkaCall::Verify { producer, partitions: vec![partition(0)] };
+    let mut round = next_round(&mut coordinator, None).unwrap();
+    for call in [verify.clone(), add(producer)] {
+        let records = coordinator.log.len();
+        coordinator.kafka(call).unwrap();
+        assert!(coordinator.log.len() > records, "a replaced coordinator could give a pass");
+        round = next_round(&mut coordinator, Some(round)).unwrap();
+    }
+
+    coordinator.fail_over();
+    round = next_round(&mut coordinator, Some(round)).unwrap();
+    assert_eq!(next_round(&mut coordinator, Some(round)), None);
+    assert_eq!(coordinator.kafka(verify), Err(ErrorCode::TransactionNotFound));
+}
+
+/// Its transaction is open, or has timed out. Each request is repeated after a failover.
+#[test]
+fn a_holder_gets_a_new_epoch_until_it_is_fenced() {
+    let mut coordinator = Coordinator::new();
+    let recover = |own| KafkaCall::Init { owner: None, timeout: TIMEOUT, presented: Some(own) };
+    let mut producer = coordinator.kafka(INIT).unwrap();
+    for time in [Duration::ZERO, TIMEOUT] {
+        coordinator.kafka(add(producer)).unwrap();
+        coordinator.wait(time);
+        let next = coordinator.kafka(recover(producer)).unwrap();
+        coordinator.fail_over();
+        assert_eq!(coordinator.kafka(recover(producer)), Ok(next));
+        assert_eq!(coordinator.kafka(add(producer)), Err(ErrorCode::ProducerFenced));
+        producer = next;
+    }
+
+    // The first call of the next holder only aborts.
+    coordinator.kafka(add(producer)).unwrap();
+    for _ in 0..2 {
+        coordinator.ask(kafka(INIT)).unwrap();
+        assert_eq!(coordinator.kafka(recover(producer)), Err(ErrorCode::ProducerFenced));
+    }
+}
+
+/// Its sequences begin at 0, so the partitions would take its batches for duplicates.
+#[test]
+fn an_http_client_does_not_go_on_with_the_epoch_of_kafkas() {
+    let mut coordinator = Coordinator::new();
+    let producer = coordinator.kafka(INIT).unwrap();
+    let claimed = coordinator.claim();
+    assert_ne!(coordinator.begin(claimed).producer, producer);
+}
+
 /// Later results take the memory. The clock jumps ahead meanwhile.
 #[test]
 fn a_key_outlasts_its_results() {
@@ -374,4 +434,15 @@ fn a_late_copy_of_a_begin_changes_nothing() {
         assert_eq!(coordinator.commit(open), Ok(()));
     }
     coordinator.execute(Begin { name: named.name, ..keyed(1, 0) }, "");
+}
+
+/// Otherwise many small calls could make an append that the partition refuses, and the coordinator would start again.
+#[test]
+fn partitions_count_for_the_size_of_a_step() {
+    let mut coordinator = Coordinator::new();
+    let Ok(Reply::Producer(producer)) = coordinator.ask(kafka(INIT)) else { panic!("no producer") };
+    let partitions = (0..1_000).map(partition).collect();
+    coordinator.ask(kafka(KafkaCall::Add { producer, partitions, group: None })).unwrap();
+
+    assert!(TransactionCoordinator::large_bytes(coordinator.log.last().unwrap()) > 36_000);
 }

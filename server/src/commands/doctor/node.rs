@@ -1,9 +1,9 @@
-//! Checks a node over HTTP: its readiness, clock, version and cluster.
+//! Checks a node over HTTP: its readiness, clock, version, cluster and Kafka listeners.
 
 use std::time::Duration;
 
 use tidegate_cli::{Server, is_foreign, problems_of};
-use tidegate_client::{Client, Error, Problem};
+use tidegate_client::{Client, ClusterDescription, Error, NodeDescription, Problem};
 use tidegate_types::Clock;
 use tidegate_types::time::SystemClock;
 
@@ -27,17 +27,22 @@ pub(super) async fn checks(client: &Client, server: &Server) -> Vec<Check> {
             let skipped = |check| Check::skipped(check, "needs a node that answers");
             return [unreachable(&error, server)]
                 .into_iter()
-                .chain(["ready", "clock", "version", "cluster"].map(skipped))
+                .chain(["ready", "clock", "version", "cluster", "kafka"].map(skipped))
                 .collect();
         }
     };
     let half = i64::try_from(took.as_millis() / 2).unwrap_or(i64::MAX);
+    let description = client.describe_cluster().await;
+    let kafka = description
+        .as_ref()
+        .map_or_else(|_| Check::skipped("kafka", "needs the list of nodes"), |cluster| kafka(&cluster.nodes));
     vec![
         Check::ok("reachable", format!("{} answers in {}", server.url, shown(took))),
         ready(client.readiness().await),
         skew(date.as_deref(), before.saturating_add(half)),
         version(client.server_version().await),
-        cluster(client).await,
+        cluster(description),
+        kafka,
     ]
 }
 
@@ -121,8 +126,8 @@ fn version(answer: Result<String, Error>) -> Check {
     }
 }
 
-async fn cluster(client: &Client) -> Check {
-    let cluster = match client.describe_cluster().await {
+fn cluster(answer: Result<ClusterDescription, Error>) -> Check {
+    let cluster = match answer {
         Ok(cluster) => cluster,
         Err(error) if error.problem().is_some_and(|problem| matches!(problem.status, Some(401 | 403))) => {
             return Check::skipped("cluster", format!("{error}; `tidegate login` stores a credential"));
@@ -147,9 +152,48 @@ async fn cluster(client: &Client) -> Check {
     }
 }
 
+/// Kafka's clients call the leader of each partition, so each broker needs an address of its own.
+fn kafka(nodes: &[NodeDescription]) -> Check {
+    let brokers = nodes.iter().filter(|node| node.state != "fenced" && node.roles.iter().any(|role| role == "broker"));
+    let addresses: Vec<_> = brokers.clone().filter_map(|node| node.kafka_address.as_deref()).collect();
+    if addresses.is_empty() {
+        return Check::ok("kafka", "no node serves Kafka's clients");
+    }
+
+    for node in brokers {
+        let (detail, fix) = match node.kafka_address.as_deref() {
+            None => ("has no Kafka listener", "add KAFKA://host:port to its listeners"),
+            Some(own) if addresses.iter().filter(|address| **address == own).count() > 1 => {
+                ("has the Kafka address of another node", "set KAFKA://host:port in its advertised.listeners")
+            }
+            Some(_) => continue,
+        };
+        return Check::not_ok(Verdict::Warning, "kafka", format!("node {} {detail}", node.node_id), fix);
+    }
+    Check::ok("kafka", format!("bootstrap.servers={}", addresses.join(",")))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// All brokers have Kafka addresses of their own, or none has one.
+    #[test]
+    fn kafka_addresses() {
+        let node = |address: Option<&str>| {
+            let json =
+                serde_json::json!({"node_id": 1, "roles": ["broker"], "client_address": "", "kafka_address": address});
+            serde_json::from_value::<NodeDescription>(json).unwrap()
+        };
+        for (addresses, verdict) in [
+            ([None, None], Verdict::Ok),
+            ([Some("a:1"), Some("b:1")], Verdict::Ok),
+            ([Some("a:1"), None], Verdict::Warning),
+            ([Some("a:1"), Some("a:1")], Verdict::Warning),
+        ] {
+            assert_eq!(kafka(&addresses.map(node)).verdict, verdict, "{addresses:?}");
+        }
+    }
 
     /// A difference in either direction is found. The missing fraction of a second in `Date` is no difference.
     #[test]

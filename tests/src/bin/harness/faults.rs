@@ -8,8 +8,8 @@
 //! to end earlier. With `ACCOUNTS=1` the cluster needs credentials. With `KEEP=1` it also keeps the history and the
 //! logs of a run without anomalies. `HOLD` is the usual duration of a fault in seconds.
 //!
-//! Two more runs must be named. `transactions` has the settings of `records`. `bank` takes `DATA` (the path of
-//! `flights.csv.zip`; by default the sample), `WORKER_KILLS`, `NODE_KILLS` and `SEED`.
+//! Two more runs must be named. `transactions` has the settings of `records`, and `KAFKA=1` adds Kafka's clients.
+//! `bank` takes `DATA` (the path of `flights.csv.zip`; by default the sample), `WORKER_KILLS`, `NODE_KILLS` and `SEED`.
 
 use std::time::{Duration, Instant};
 
@@ -105,6 +105,7 @@ fn plan(all: &[Event]) -> anyhow::Result<Plan> {
         hold: Duration::from_secs(setting("HOLD", 15)?),
         nodes: setting("NODES", 3)?,
         has_accounts: setting("ACCOUNTS", 0_u8)? > 0,
+        has_kafka: setting("KAFKA", 0_u8)? > 0,
         keeps_files: setting("KEEP", 0_u8)? > 0,
         events,
     };

@@ -25,6 +25,8 @@ pub struct Plan {
     pub nodes: u8,
     /// Whether the cluster needs credentials.
     pub has_accounts: bool,
+    /// Whether Kafka's clients take part in the campaign of transactions.
+    pub has_kafka: bool,
     /// Whether the history and the logs are also kept after a success.
     pub keeps_files: bool,
 }
@@ -40,6 +42,7 @@ impl Plan {
             seed: 1,
             nodes: 3,
             has_accounts: false,
+            has_kafka: false,
             keeps_files: false,
         }
     }

@@ -18,7 +18,7 @@ use tidegate_cluster::error::RangeReason;
 use tidegate_cluster::{
     Error, FetchLimits, FetchRequest, Fetched, Gateway, Isolation, OffsetReset, ReadBound, StartPosition, Topic, Work,
 };
-use tidegate_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex};
+use tidegate_types::{Encoding, ErrorCode, LeaderEpoch, Offset, PartitionIndex};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
@@ -103,7 +103,8 @@ async fn fetch_records(
         let fetched = fetched.clone();
         let poll_after_ms = page::poll_after_ms(gateway);
         let in_flight = gateway.in_flight().clone();
-        move || page::write(&fetched, &page_limits, poll_after_ms, &in_flight)
+        let encoding = topic.config.value_encoding;
+        move || page::write(&fetched, encoding, &page_limits, poll_after_ms, &in_flight)
     };
     let page = gateway.compute(work, write).await??;
     if let Some(start) = &start {
@@ -131,6 +132,7 @@ async fn fetch_records(
             ("ETag" = String, description = "Identifies this record"),
             ("Record-Key" = String, description = "The record's key, if it is visible ASCII"),
             ("Record-Key-Base64" = String, description = "The record's key, as base64, if it is not visible ASCII"),
+            ("Record-Key-Omitted" = bool, description = "`true` if the key has more than 64 KiB. `fetchRecords` returns it"),
             ("Record-Timestamp" = i64, description = "The record's timestamp, in ms since 1970-01-01 UTC"),
             ("Record-Event-Omitted" = bool, description = "`true` if the record has headers `ce_<name>` that cannot be response headers, \
                 because they are too long or not UTF-8. Then the response has none of them. `fetchRecords` returns them"),
@@ -163,8 +165,13 @@ async fn fetch_value(
     };
     let work = Work::on_batches(&batches);
     let in_flight = gateway.in_flight().clone();
-    let found =
-        gateway.compute(work, move || write_value::find(&batches, path.partition, offset, &in_flight)).await??;
+    let encoding = topic.config.value_encoding;
+    let json_depth = state.limits().json_depth;
+    let find = move || -> Result<_, ApiError> {
+        let found = write_value::find(&batches, path.partition, offset, &in_flight)?;
+        Ok(found.map(|(found, permit)| (found.assuming(encoding, json_depth), permit)))
+    };
+    let found = gateway.compute(work, find).await??;
     let (found, permit) = found.ok_or_else(|| {
         ApiError::new(ErrorCode::RecordNotFound, "no record stands at that offset").with("offset", offset.get())
     })?;
@@ -302,9 +309,16 @@ fn position_headers<T>(topic: &Topic, fetched: &Fetched<T>, next_offset: Offset)
 }
 
 /// A weak tag: the same records may come with other headers, such as the high watermark.
-/// In another epoch, other records may have the same offsets.
+/// In another epoch, other records may have the same offsets. With another `value.encoding`, the same records have
+/// another shape.
 fn tag(topic: &Topic, epoch: LeaderEpoch, records: &str) -> HeaderValue {
-    let tag = format!("W/\"{}-{epoch}-{records}\"", topic.id.get().simple());
+    let encoding = match topic.config.value_encoding {
+        Encoding::Unknown => "",
+        Encoding::Json => "-json",
+        Encoding::Text => "-text",
+        Encoding::Bytes => "-bytes",
+    };
+    let tag = format!("W/\"{}-{epoch}-{records}{encoding}\"", topic.id.get().simple());
     HeaderValue::try_from(tag).unwrap_or(HeaderValue::from_static("\"\"")) // It has digits, letters and hyphens only.
 }
 

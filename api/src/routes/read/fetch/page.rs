@@ -1,7 +1,7 @@
 //! A page of records as JSON, made from the stored batches of one partition.
 
 use tidegate_cluster::{Admission, Fetched, Gateway, Permit};
-use tidegate_types::Offset;
+use tidegate_types::{Encoding, Offset};
 
 use crate::error::ApiError;
 use crate::records::json_text::put_integer;
@@ -26,12 +26,13 @@ pub(super) struct Page {
 /// As [`PageWriter::write_partition`].
 pub(super) fn write(
     fetched: &Fetched,
+    encoding: Encoding,
     limits: &PageLimits,
     poll_after_ms: u32,
     admission: &Admission,
 ) -> Result<Page, ApiError> {
     let mut writer = PageWriter::new(fetched.batches.len(), limits, admission)?;
-    let (next_offset, _) = writer.write_partition(None, fetched, admission)?;
+    let (next_offset, _) = writer.write_partition(None, fetched, encoding, admission)?;
     let records = writer.records();
     let (mut out, permit) = writer.finish(fetched.is_caught_up(next_offset));
     out.extend_from_slice(b",\"next_offset\":");
@@ -65,7 +66,7 @@ pub(super) fn poll_after_ms(gateway: &Gateway) -> u32 {
 #[cfg(test)]
 mod tests {
     use serde_json::Value;
-    use tidegate_types::{Encoding, ErrorCode, LeaderEpoch, PartitionIndex, TopicName, TopicPartition};
+    use tidegate_types::{ErrorCode, LeaderEpoch, PartitionIndex, TopicName, TopicPartition};
 
     use super::*;
     use crate::records::fixtures::{TestRecord, batch, control, ones, packed, with_gap};
@@ -97,7 +98,7 @@ mod tests {
     }
 
     fn write(fetched: &Fetched, limits: &PageLimits) -> Result<Page, ApiError> {
-        super::write(fetched, limits, 0, &Admission::new("test", usize::MAX))
+        super::write(fetched, Encoding::Unknown, limits, 0, &Admission::new("test", usize::MAX))
     }
 
     fn offsets(page: &Page) -> Vec<u64> {
@@ -176,7 +177,7 @@ mod tests {
         let one = fetched(0, 1, log);
         for (room, is_enough) in [(5_000, false), (400_000, false), (600_000, false), (2_000_000, true)] {
             let admission = Admission::new("test", room);
-            match super::write(&one, &LIMITS, 0, &admission) {
+            match super::write(&one, Encoding::Unknown, &LIMITS, 0, &admission) {
                 Ok(page) => assert!(
                     is_enough
                         && admission.used() == page.permit.amount()
@@ -195,7 +196,8 @@ mod tests {
         let record: TestRecord<'_> = (Encoding::Text, None, Some(&grows[..]), &[][..]);
         let all = fetched(0, 5, batch(0, &[record; 5]));
         let admission = Admission::new("test", 1_000_000);
-        let page = super::write(&all, &PageLimits { max_bytes: 10 << 20, ..LIMITS }, 0, &admission).unwrap();
+        let page = super::write(&all, Encoding::Unknown, &PageLimits { max_bytes: 10 << 20, ..LIMITS }, 0, &admission)
+            .unwrap();
         assert!(page.permit.amount() >= page.body.capacity().min(page.body.len()) && page.permit.amount() <= 1_000_000);
         let count = offsets(&page).len();
         assert!((1..5).contains(&count), "{count}");

@@ -1,5 +1,6 @@
 //! The effects of commands on the metadata.
 
+mod configs;
 mod controller;
 mod evidence;
 mod model;
@@ -12,7 +13,7 @@ use tidegate_types::{ProducerStamp, Timestamp};
 use uuid::Uuid;
 
 use super::super::command::tests::one_of_each;
-use super::super::image::BoundEpochs;
+use super::super::image::{BoundEpochs, KafkaAddress, NodeState};
 use super::*;
 
 fn node(id: u64) -> NodeId {
@@ -435,5 +436,33 @@ proptest! {
         prop_assert_eq!(&MetadataState::from_records(&stored).unwrap(), &straight);
         let keys: BTreeSet<_> = stored.into_iter().map(|(key, _)| key).collect();
         prop_assert_eq!(keys, straight.keys().into_iter().collect::<BTreeSet<_>>());
+    }
+}
+
+/// A Kafka address belongs to one registration, and is stored.
+#[test]
+fn a_kafka_address_ends_with_its_registration() {
+    let address = KafkaAddress { host: "::1".to_owned(), port: 9092 };
+    let advertise = Command::AdvertiseKafka { node_id: node(1), broker_epoch: 2, address };
+    let snapshot = MetadataState::snapshot_of(after(&[init(), register(1), advertise.clone()]).image());
+    let mut state = MetadataState::from_snapshot(&snapshot).unwrap();
+    assert_eq!(state.image().nodes[&node(1)].kafka_address.as_ref().unwrap().to_string(), "[::1]:9092");
+
+    let _ = state.apply(4, &register(1));
+    assert_eq!(state.apply(5, &advertise).outcome, CommandResult::Refused(CommandRejection::NodeChanged));
+    assert_eq!(state.image().nodes[&node(1)].kafka_address, None);
+}
+
+/// A restored topic is found only by its saved id. A new topic with its name does not inherit that id.
+#[test]
+fn topics_are_found_by_their_public_id() {
+    let restore =
+        Command::AlterHistory { id: topic_id(1), change: HistoryChange::BeginRestore { saved_id: topic_id(9) } };
+    let commands = [init(), register(1), create(1, "t", &[&[1]]), restore, delete(1), create(2, "t", &[&[1]])];
+
+    for (applied, expected) in [(3, 1), (4, 9), (6, 2)] {
+        let state = after(&commands[..applied]);
+        let found: Vec<_> = (0..10).filter(|id| state.image().topic_by_id(topic_id(*id)).is_some()).collect();
+        assert_eq!(found, [expected]);
     }
 }

@@ -45,6 +45,7 @@ fn review(
     let node = |node_id| Node {
         node_id,
         client_address: String::new(),
+        kafka_address: None,
         peer_address: None,
         rack: None,
         directory_id: uuid::Uuid::nil(),

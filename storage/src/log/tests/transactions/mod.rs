@@ -208,8 +208,29 @@ fn removed_markers_are_no_records() {
 
         let crashed = Replica::open(copy.disk.after_crash(Crash::KeepAll), &config()).unwrap();
         let ends = |replica: &Replica| replica.log.reader().stable_ends(end);
-        let found = [ends(&leader), ends(&copy), ends(&crashed), ends(&Replica::open(copy.stop(), &config()).unwrap())];
+        let running = ends(&copy);
+        let disk = copy.stop();
+        // After a rollback, an older program reads the file of a log without transactions.
+        let version = if end == at(7) { 1 } else { 2 };
+        assert_eq!(contents(&disk, end.get(), "idempotency")[..2], [0, version]);
+
+        let found = [ends(&leader), running, ends(&crashed), ends(&Replica::open(disk, &config()).unwrap())];
         assert_eq!(found, [StableEnds { last_stable: at(7), records_end: at(4) }; 4], "up to {end}");
+    }
+}
+
+/// The empty batches fill several segments, or the whole log.
+#[test]
+fn a_start_finds_the_last_record() {
+    for (script, records_end) in [("", 0), ("p p p", 3)] {
+        let mut replica = Replica::with(script);
+        for offset in (records_end..30).map(at) {
+            let empty = SequencedBatch::without_records(offset, offset, LeaderEpoch::ZERO, None).unwrap();
+            replica.log.append(&[empty]).unwrap();
+            replica = Replica::open(replica.stop(), &config()).unwrap();
+            assert_eq!(replica.log.reader().stable_ends(offset.next()).records_end, at(records_end), "at {offset}");
+        }
+        assert!(replica.log.shared.segments.load().len() > 2);
     }
 }
 

@@ -91,7 +91,7 @@ impl Client {
         self.shared.commits.lock().extend(writes.iter().map(|write| (write.log, Instant::now())));
     }
 
-    fn note_sending(&self, number: usize) {
+    pub(super) fn note_sending(&self, number: usize) {
         self.note(number, |it| it.commit_sent = it.commit_sent.or(Some(Time::now())));
     }
 

@@ -170,7 +170,7 @@ impl<'a> Check<'a> {
 
     fn copies(&mut self) {
         let mut copies = self.copies.clone();
-        for (log, records) in self.history.logs.iter().filter(|(log, _)| Log::INPUTS.contains(log)) {
+        for (log, records) in self.history.logs.iter().filter(|(log, _)| log.is_input()) {
             for Record { offset, value, .. } in records {
                 let workers = copies.remove(value).unwrap_or_default();
                 if workers.len() != 1 {
@@ -424,6 +424,7 @@ mod tests {
         assert_eq!(kinds(|it| it.transactions[1].writes[0].copy_of = None), "not-once");
         assert_eq!(kinds(|it| it.transactions[1].writes[1].copy_of = Some(0)), "not-once");
         assert_eq!(kinds(|it| it.transactions[1].writes[1].copy_of = Some(200)), "not-once");
+        assert_eq!(kinds(|it| it.logs.insert(Log::RELAY[0], vec![record(0, 300)])), "not-once");
         assert_eq!(kinds(|it| counter(it).insert(1, record(1, 300))), "lost-update");
         assert_eq!(kinds(|it| it.transactions[0].fenced = Some(at(9))), "zombie");
         assert_eq!(kinds(|it| it.transactions[0].fenced = Some(at(11))), "");

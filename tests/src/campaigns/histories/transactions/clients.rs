@@ -48,6 +48,7 @@ pub(super) struct Clients {
     pub(super) at: Addresses,
     /// The bad network in front of each node.
     pub(super) proxies: Vec<SocketAddr>,
+    pub(super) has_kafka: bool,
     pub(super) history: Mutex<History>,
     /// When a commit was last acknowledged in each partition.
     pub(super) commits: Mutex<BTreeMap<Log, Instant>>,
@@ -74,6 +75,12 @@ impl Load for Clients {
 }
 
 impl Clients {
+    /// The partitions that keep all their records.
+    pub(super) fn complete(&self) -> impl Iterator<Item = Log> + use<> {
+        let relay = self.has_kafka.then_some(Log::RELAY).into_iter().flatten();
+        Log::INPUTS.into_iter().chain(relay).chain(Log::COPIES).chain([Log::COUNTER])
+    }
+
     pub(super) fn position(&self, reader: &'static str, log: Log) -> u64 {
         self.positions.lock().get(&(reader, log)).copied().unwrap_or(0)
     }
@@ -164,6 +171,10 @@ impl Client {
 
     pub(super) fn is_running(&self) -> bool {
         !self.shared.has_ended.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn writes_input(&self) -> bool {
+        self.is_running() && !self.shared.has_input_ended.load(Ordering::Relaxed)
     }
 
     pub(super) fn one_in(&mut self, cases: u64) -> bool {

@@ -28,6 +28,8 @@ impl Log {
     /// Workers without membership copy this one.
     pub(super) const SIDE: Self = Self::new("side", 0);
     pub(super) const INPUTS: [Self; 4] = [Self::MAIN[0], Self::MAIN[1], Self::MAIN[2], Self::SIDE];
+    /// Kafka's clients copy these. Only a run with such clients has them.
+    pub(super) const RELAY: [Self; 2] = [Self::new("relay", 0), Self::new("relay", 1)];
     pub(super) const COPIES: [Self; 2] = [Self::new("copies", 0), Self::new("copies", 1)];
     pub(super) const COUNTER: Self = Self::new("counter", 0);
     pub(super) const TABLE: Self = Self::new(TABLE, 0);
@@ -37,9 +39,9 @@ impl Log {
         Self { topic, partition }
     }
 
-    /// The partitions that keep all their records.
-    pub(super) fn complete() -> impl Iterator<Item = Self> {
-        Self::INPUTS.into_iter().chain(Self::COPIES).chain([Self::COUNTER])
+    /// Whether workers must copy each of its records once.
+    pub(super) fn is_input(self) -> bool {
+        Self::INPUTS.contains(&self) || Self::RELAY.contains(&self)
     }
 
     pub(super) fn path(self) -> String {

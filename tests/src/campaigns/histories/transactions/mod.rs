@@ -8,11 +8,13 @@
 //! | `history`, `check`, `report` | what was sent and answered; its anomalies; the tables |
 //! | `clients`, `calls` | calling a node, directly or over a bad network; the calls of a transaction |
 //! | `writers`, `readers` | the workloads; the readers |
+//! | `kafka` | the workloads and readers of Kafka's clients |
 
 mod calls;
 mod check;
 mod clients;
 mod history;
+mod kafka;
 mod readers;
 mod report;
 mod writers;
@@ -33,7 +35,8 @@ use tempfile::TempDir;
 use self::check::Anomaly;
 use self::clients::{BACKOFF, Client, Clients, TIMEOUT};
 use self::history::{Claim, History, Log, Time, number};
-use self::readers::{FOLLOWERS, READERS, Work, copying_group};
+use self::kafka::Library;
+use self::readers::{FOLLOWERS, READERS, copying_group};
 use self::writers::{WORKERS, WRITERS};
 use super::events::{Event, Load as _, Scene};
 use super::plan::Plan;
@@ -51,6 +54,8 @@ const BURST: usize = 20;
 struct Campaign {
     scene: Scene<Clients>,
     proxies: Vec<Proxy>,
+    /// Empty in a run without Kafka's clients.
+    libraries: Vec<Arc<Library>>,
     /// The client of the campaign's own thread.
     client: Client,
     /// The threads that write input, and those that copy it.
@@ -67,14 +72,22 @@ struct Campaign {
 /// tables and the folder with the history.
 pub fn run(plan: &Plan) -> anyhow::Result<String> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-    let nodes = Nodes::new(plan.nodes)?;
-    let proxies = runtime.block_on(nodes.proxies(Faults { late_answers: 2, ..Faults::every(10, LATE) }, plan.seed))?;
+    let libraries = if plan.has_kafka { kafka::libraries()? } else { Vec::new() };
+    let mut nodes = Nodes::new(plan.nodes)?;
+    let mut proxies =
+        runtime.block_on(nodes.proxies(Faults { late_answers: 2, ..Faults::every(10, LATE) }, plan.seed))?;
     let addresses = proxies.iter().map(Proxy::address).collect();
-    let scene = plan.start(nodes, |at| Arc::new(Clients { at, proxies: addresses, ..Clients::default() }))?;
+    if plan.has_kafka {
+        proxies.extend(runtime.block_on(kafka::prepare(&mut nodes, LATE, plan.seed))?);
+    }
+
+    let clients = |at| Arc::new(Clients { at, proxies: addresses, has_kafka: plan.has_kafka, ..Clients::default() });
+    let scene = plan.start(nodes, clients)?;
     let mut campaign = Campaign {
         client: Client::new(&scene.clients, &mut Random::stream(plan.seed, 1)),
         scene,
         proxies,
+        libraries,
         writers: Vec::new(),
         workers: Vec::new(),
         backup: tempfile::tempdir()?,
@@ -85,6 +98,9 @@ pub fn run(plan: &Plan) -> anyhow::Result<String> {
     campaign.writers = WRITERS.map(|work| campaign.start(work, true)).into();
     campaign.workers = WORKERS.map(|work| campaign.start(work, false)).into();
     READERS.into_iter().for_each(|work| drop(campaign.start(work, false)));
+    if plan.has_kafka {
+        campaign.start_kafka()?;
+    }
 
     let suffered = campaign.suffer(plan);
     let drained = campaign.drain();
@@ -96,8 +112,9 @@ pub fn run(plan: &Plan) -> anyhow::Result<String> {
 
 impl Campaign {
     fn create_topics(&mut self) -> anyhow::Result<()> {
-        let partitions =
-            BTreeMap::from_iter(Log::complete().chain([Log::BRIEF]).map(|it| (it.topic, it.partition + 1)));
+        let partitions = BTreeMap::from_iter(
+            self.scene.clients.complete().chain([Log::BRIEF]).map(|it| (it.topic, it.partition + 1)),
+        );
         for (topic, count) in partitions {
             // Short segments put transactions and their markers into different files.
             let body = json!({"partitions": count, "config": {"segment.ms": "10000"}});
@@ -109,10 +126,41 @@ impl Campaign {
         self.scene.nodes.same_metadata()
     }
 
-    fn start(&mut self, work: Work, writes_input: bool) -> JoinHandle<()> {
+    fn start_kafka(&mut self) -> anyhow::Result<()> {
+        let start = Log::RELAY.map(|log| json!({"topic": log.topic, "partition": log.partition, "next_offset": 0}));
+        let offsets = format!("/v1/groups/{}/offsets", copying_group(Log::RELAY[0]));
+        self.scene.must(1, "PUT", &offsets, &json!({"offsets": start}))?;
+
+        let feeder = self.start(kafka::feed, true);
+        self.writers.push(feeder);
+        for library in self.libraries.clone() {
+            let mut start = |work: kafka::Work, writes_input| {
+                let library = Arc::clone(&library);
+                self.start(move |client| work(&library, client), writes_input)
+            };
+            let writers = kafka::WRITERS.map(|work| start(work, true));
+            let workers = kafka::WORKERS.map(|work| start(work, false));
+            self.writers.extend(writers);
+            self.workers.extend(workers);
+        }
+        Ok(())
+    }
+
+    /// Waits until each workload of Kafka's clients has committed since then.
+    fn kafka_progress(&self, since: Time) -> anyhow::Result<()> {
+        let idle = || kafka::idle(&self.libraries, &self.scene.clients.history.lock(), since);
+        let has_worked = self.scene.nodes.until("Kafka's clients have worked", || idle().is_empty().then_some(()));
+        has_worked.with_context(|| format!("these have done no work since {since:?}: {:?}", idle()))
+    }
+
+    fn start(
+        &mut self,
+        work: impl Fn(&mut Client) -> Option<()> + Send + 'static,
+        writes_input: bool,
+    ) -> JoinHandle<()> {
         let mut client = Client::new(&self.scene.clients, &mut self.client.random);
         spawn(move || {
-            while client.is_running() && !(writes_input && client.shared.has_input_ended.load(Ordering::Relaxed)) {
+            while client.writes_input() || client.is_running() && !writes_input {
                 client.pause();
                 work(&mut client);
             }
@@ -123,6 +171,7 @@ impl Campaign {
         let clients = Arc::clone(&self.scene.clients);
         let mut last_begin = Time::now();
         self.scene.progress()?;
+        self.kafka_progress(last_begin)?;
 
         for event in plan.schedule(&self.scene) {
             let victim = self.scene.any_node();
@@ -133,8 +182,10 @@ impl Campaign {
 
             clients.avoid(0);
             self.scene.note("the cluster is healthy");
+            let healed = Time::now();
             self.settle()?;
             self.catch_up()?;
+            self.kafka_progress(healed)?;
         }
 
         let idle = || report::idle(&clients.history.lock(), last_begin);
@@ -172,7 +223,7 @@ impl Campaign {
     fn settle(&self) -> anyhow::Result<()> {
         let offsets =
             |log: Log| self.scene.must(self.client.node, "GET", &format!("{}/offsets", log.path()), &Value::Null);
-        let logs = Log::complete().chain([Log::TABLE, Log::BRIEF]);
+        let logs = self.scene.clients.complete().chain([Log::TABLE, Log::BRIEF]);
         let ends =
             logs.map(|log| Ok((log, number(&offsets(log)?["latest_offset"])))).collect::<anyhow::Result<Vec<_>>>()?;
 
@@ -203,9 +254,12 @@ impl Campaign {
         let nodes = &self.scene.nodes;
         let client = &mut self.client;
         let last = |log| nodes.until("the last record is read", || readers::tail(client, log, 1)?.pop());
-        for (log, last) in Log::INPUTS.into_iter().zip(Log::INPUTS.map(last)) {
+        let inputs = self.scene.clients.complete().filter(|log| log.is_input());
+        let lasts = Vec::from_iter(inputs.map(|log| (log, last(log))));
+        let followers = FOLLOWERS.into_iter().chain(self.libraries.iter().map(|library| library.reader));
+        for (log, last) in lasts {
             let offset = last?.offset;
-            for reader in FOLLOWERS.into_iter().filter(|_| log != Log::SIDE) {
+            for reader in followers.clone().filter(|_| Log::MAIN.contains(&log)) {
                 let has_read = || (client.shared.position(reader, log) > offset).then_some(());
                 nodes.until(&format!("the reader '{reader}' has {log}/{offset}"), has_read)?;
             }
@@ -247,7 +301,7 @@ impl Campaign {
         join(&self.scene.nodes, &mut self.workers)?;
         self.settle()?;
         self.scene.nodes.shows(1, "/v1/transactions", |list| list["items"] == json!([]))?;
-        for log in [Log::MAIN[0], Log::SIDE] {
+        for log in self.scene.clients.complete().filter(|log| log.is_input() && log.partition == 0) {
             self.scene.must(1, "DELETE", &format!("/v1/groups/{}", copying_group(log)), &Value::Null)?;
         }
         Ok(())
@@ -261,7 +315,7 @@ impl Campaign {
             self.client.node = node;
             let read =
                 |log| nodes.until(&format!("{log} is read"), || readers::fetch_all(&self.client, "replica", log));
-            let logs = Log::complete().map(|log| Ok((log, read(log)?))).collect::<anyhow::Result<_>>()?;
+            let logs = self.scene.clients.complete().map(|log| Ok((log, read(log)?))).collect::<anyhow::Result<_>>()?;
             self.scene.clients.history.lock().logs = logs;
         }
         Ok(())

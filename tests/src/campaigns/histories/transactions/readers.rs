@@ -115,7 +115,7 @@ pub(super) fn tail(client: &Client, log: Log, count: usize) -> Option<Vec<Record
 
 /// Runs each probe once.
 fn probe(client: &mut Client) -> Option<()> {
-    let logs = Vec::from_iter(Log::complete());
+    let logs = Vec::from_iter(client.shared.complete());
     let first = client.random.within(0..PROBES.len());
     for probe in PROBES.into_iter().cycle().skip(first).take(PROBES.len()) {
         client.is_running().then(|| client.pause())?;
@@ -297,7 +297,7 @@ pub(super) fn back_up(client: &Client, folder: &Path) -> anyhow::Result<()> {
 }
 
 /// Notes a page or frame of a reader that goes on where it was.
-fn note_next(client: &Client, question: Question, page: &Value) {
+pub(super) fn note_next(client: &Client, question: Question, page: &Value) {
     let has_failed = page["op"] == "error" && page["problem"]["retryable"] != true;
     if has_failed || page["op"] == "gap" || page["skipped"][0].is_object() {
         client.shared.wrong_answer(question.reader, page);

@@ -174,13 +174,17 @@ fn count(client: &mut Client) -> Option<()> {
     Some(())
 }
 
-/// Writes a copy of each input, with the group's progress. A fifth is aborted with pending offsets, and returns `None`.
-fn copy(client: &mut Client, workload: &'static str, inputs: &[Record], group: &Value) -> Option<Reply> {
+pub(super) fn plan_copies(client: &Client, workload: &'static str, inputs: &[Record]) -> usize {
     let output = |(index, input): (usize, &Record)| Write {
         copy_of: Some(input.value),
         ..Write::to(Log::COPIES[2 * index / inputs.len()])
     };
-    let number = client.plan(workload, inputs.iter().enumerate().map(output).collect());
+    client.plan(workload, inputs.iter().enumerate().map(output).collect())
+}
+
+/// Writes a copy of each input, with the group's progress. A fifth is aborted with pending offsets, and returns `None`.
+fn copy(client: &mut Client, workload: &'static str, inputs: &[Record], group: &Value) -> Option<Reply> {
+    let number = plan_copies(client, workload, inputs);
     let body = json!({"group": group});
     client.note(number, |it| it.trace.push(body.to_string()));
 

@@ -1,0 +1,31 @@
+//! The settings of the listener.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidegate_cluster::Gateway;
+use tidegate_listener::accept::ConnectionLimit;
+use tidegate_listener::jwt::Issuers;
+use tidegate_listener::tls::Tls;
+use tidegate_types::limits::Limits;
+
+/// What the listener needs of its node.
+#[derive(Debug)]
+pub struct KafkaConfig {
+    /// The gateway of a client without a credential, on a node that needs none.
+    pub gateway: Gateway,
+    /// Whether a client has to log in, or have a certificate.
+    pub requires_credentials: bool,
+    /// The identity providers whose tokens are accepted.
+    pub issuers: Option<Arc<Issuers>>,
+    /// `None` for plain connections.
+    pub tls: Option<Tls>,
+    /// The node's address for HTTP. The log names it when a client has mistaken the port.
+    pub http_address: String,
+    /// The limit on connections, which the listener for HTTP shares.
+    pub connections: ConnectionLimit,
+    /// `body_bytes` limits a frame.
+    pub limits: Limits,
+    /// How long requests may take to finish when the node stops.
+    pub drain_timeout: Duration,
+}

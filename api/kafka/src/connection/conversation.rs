@@ -1,0 +1,317 @@
+//! The requests of one connection. They take effect and are answered in their order.
+//!
+//! A produce is queued at its partitions, and the next request is read during the sync. Any other request waits for
+//! the produces before it, and runs alone.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesOrdered;
+use futures_util::{FutureExt as _, StreamExt as _};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::{
+    ApiKey, ProduceRequest, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
+};
+use tidegate_cluster::security::{AccessError, Direction, InFlight, RequestKind};
+use tidegate_cluster::{Error, Gateway, Permit};
+use tidegate_listener::accept::ConnectionGuard;
+use tidegate_listener::stream::Stream;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::closed::Closed;
+use super::frames::{Frame, Frames};
+use super::meters::Meters;
+use super::sender::{ResponseHeader, Sender};
+use crate::config::KafkaConfig;
+use crate::context::{Connection, Context};
+use crate::dispatch::dispatch;
+use crate::errors::message;
+use crate::handlers::records::{self, FetchState};
+use crate::handlers::versions;
+use crate::sasl::Login;
+use crate::wire::{Body, Request, WireError};
+
+/// The time from the accept to the end of the login.
+pub(super) const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
+/// Java's clients close an idle connection themselves after nine minutes.
+const IDLE_TIMEOUT: Duration = Duration::from_mins(10);
+const MEMORY_TIMEOUT: Duration = Duration::from_secs(10);
+/// The produces of one connection that wait for their acknowledgements.
+const PIPELINED_MAX: usize = 64;
+/// A response up to this size needs no permit.
+const SMALL_RESPONSE_BYTES: usize = 64 << 10;
+
+struct Response {
+    header: ResponseHeader,
+    /// A produce with `acks=0` has none.
+    body: Option<Result<Body, WireError>>,
+}
+
+/// What a request holds until it is answered.
+struct Admitted {
+    _memory: Vec<Permit>,
+    _in_flight: InFlight,
+    /// How long the client should wait before its next request.
+    pause: Duration,
+}
+
+pub(super) struct Conversation<'c> {
+    config: &'c KafkaConfig,
+    meters: &'c Meters,
+    connection: &'c Arc<Connection>,
+    stream: Stream,
+    frames: Frames<'c>,
+    sender: Sender,
+    login: Login<'c>,
+    fetches: FetchState,
+    produces: FuturesOrdered<BoxFuture<'c, Response>>,
+}
+
+impl<'c> Conversation<'c> {
+    pub(super) fn new(
+        config: &'c KafkaConfig,
+        meters: &'c Meters,
+        connection: &'c Arc<Connection>,
+        stream: Stream,
+    ) -> Self {
+        Self {
+            config,
+            meters,
+            connection,
+            stream,
+            frames: Frames::new(config),
+            sender: Sender::new(),
+            login: Login::new(config, &connection.client),
+            fetches: FetchState::default(),
+            produces: FuturesOrdered::new(),
+        }
+    }
+
+    pub(super) async fn run(&mut self, mut guard: ConnectionGuard) -> Result<(), Closed> {
+        let mut shutdown = pin!(guard.shutdown());
+        let is_known = self.login.caller().is_some() || self.connection.client.subject.is_some();
+        let mut idle =
+            pin!(sleep_until(self.connection.accepted_at + if is_known { IDLE_TIMEOUT } else { LOGIN_TIMEOUT }));
+
+        let end = loop {
+            let may_read = self.produces.len() < PIPELINED_MAX;
+            tokio::select! {
+                biased;
+                Some(response) = self.produces.next() => self.respond(response).await?,
+                _ = &mut shutdown => break Closed::Quietly,
+                () = &mut idle => break Closed::Quietly,
+                frame = self.frames.next(&mut self.stream, self.login.caller()), if may_read => match frame {
+                    Ok(frame) => self.take(frame).await?,
+                    Err(closed) => break closed,
+                },
+            }
+            if self.login.caller().is_some() {
+                idle.as_mut().reset(Instant::now() + IDLE_TIMEOUT);
+            }
+        };
+
+        // The client may have closed only its own direction.
+        let _ = self.finish_produces().await;
+        Err(end)
+    }
+
+    async fn take(&mut self, frame: Frame) -> Result<(), Closed> {
+        let begun_at = Instant::now();
+        let request = match Request::of(&frame.bytes) {
+            Err(WireError::NewerClient { correlation_id }) => {
+                self.finish_produces().await?;
+                let header = ResponseHeader { correlation_id, has_tags: false };
+                return self.respond(Response { header, body: Some(Body::of(&versions::for_newer_client(), 0)) }).await;
+            }
+            request => request?,
+        };
+        self.config.gateway.confirm().await?;
+        if request.key == ApiKey::Produce {
+            return self.produce(&request, frame, begun_at).await;
+        }
+
+        self.finish_produces().await?;
+        let body = match request.key {
+            ApiKey::ApiVersions => Body::of(&versions::api_versions(), request.version),
+            ApiKey::SaslHandshake => {
+                let mechanism = request.decode::<SaslHandshakeRequest>()?.mechanism;
+                Body::of(&self.login.handshake(&mechanism), request.version)
+            }
+            ApiKey::SaslAuthenticate => Body::of(&Box::pin(self.log_in(&request)).await?, request.version),
+            _ => Ok(self.handle(&request, frame).await?),
+        };
+        self.meters.record(request.key, begun_at);
+        self.respond(Response { header: header_for(&request), body: Some(body) }).await
+    }
+
+    async fn log_in(&mut self, request: &Request) -> Result<SaslAuthenticateResponse, Closed> {
+        let error = match self.login.step(&request.decode::<SaslAuthenticateRequest>()?.auth_bytes).await {
+            Ok(response) => return Ok(response),
+            // Clients give up after a refusal, but connect again after a close.
+            Err(error) if error.code().is_retryable() => return Err(error.into()),
+            Err(error) => error,
+        };
+        if self.config.requires_credentials {
+            self.context(request).audit_refusal("SaslAuthenticate", &error);
+        }
+
+        let refusal = SaslAuthenticateResponse::default()
+            .with_error_code(ResponseError::SaslAuthenticationFailed.code())
+            .with_error_message(message(&error));
+        self.respond(Response { header: header_for(request), body: Some(Body::of(&refusal, request.version)) }).await?;
+        Err(error.into())
+    }
+
+    async fn produce(&mut self, request: &Request, frame: Frame, begun_at: Instant) -> Result<(), Closed> {
+        let (context, admitted) = self.admit(request, frame).await?;
+        let produce: ProduceRequest = request.decode()?;
+        let is_answered = produce.acks != 0;
+        let acknowledged = self.while_responding(records::produce(&context, produce)).await?;
+        audit_missing_right(&context, request);
+
+        let header = header_for(request);
+        let version = request.version;
+        let meters = self.meters;
+        self.produces.push_back(Box::pin(async move {
+            let response = acknowledged.await.with_throttle_time_ms(millis(admitted.pause));
+            drop(admitted);
+            meters.record(ApiKey::Produce, begun_at);
+            Response { header, body: is_answered.then(|| Body::of(&response, version)) }
+        }));
+        Ok(())
+    }
+
+    async fn handle(&mut self, request: &Request, frame: Frame) -> Result<Body, Closed> {
+        let (context, _admitted) = self.admit(request, frame).await?;
+        let is_fetch = request.key == ApiKey::Fetch;
+        let handled = if is_fetch {
+            records::fetch(&context, &mut self.fetches, request.decode()?).map(Ok).boxed()
+        } else {
+            dispatch(&context, request)?
+        };
+
+        let may_wait_long = matches!(request.key, ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup);
+        let mut body = tokio::select! {
+            biased;
+            body = handled => body?,
+            closed = self.frames.until_closed(&mut self.stream), if may_wait_long => return Err(closed),
+        };
+        audit_missing_right(&context, request);
+
+        // Both may have ended during a wait.
+        let caller = &context.gateway;
+        caller.confirm().await?;
+        caller.check_credential()?;
+
+        let pause = caller.charge(Direction::Out, body.len());
+        let bytes = body.bytes().len();
+        if bytes > SMALL_RESPONSE_BYTES {
+            body.hold(caller.in_flight().admit(bytes)?);
+        }
+        if is_fetch && !pause.is_zero() {
+            body.set_first_field(millis(pause));
+        }
+        Ok(body)
+    }
+
+    /// Checks the credential, and waits for the caller's quota and for the memory of the decoded request.
+    async fn admit(&mut self, request: &Request, frame: Frame) -> Result<(Context, Admitted), Closed> {
+        let checked = self.login.check().await;
+        let context = self.context(request);
+        if let Err(error) = checked {
+            context.audit_refusal(&format!("{:?}", request.key), &error);
+            return Err(match self.login.caller() {
+                Some(_) => error.into(),
+                None => Closed::because("it has not logged in; this node needs SASL or a client certificate"),
+            });
+        }
+
+        let caller = &context.gateway;
+        let in_flight = self.wait_for_quota(caller, request.key).await?;
+        let pause = caller.charge(Direction::In, frame.bytes.len() as u64);
+
+        let room = self.while_responding(timeout(MEMORY_TIMEOUT, caller.in_flight().wait_for(request.decoded_bytes)));
+        let mut memory = frame.memory;
+        memory.push(room.await?.map_err(|_| Closed::because("the node has no memory for its request"))?);
+        Ok((context, Admitted { _memory: memory, _in_flight: in_flight, pause }))
+    }
+
+    /// Not all clients obey `throttle_time_ms`, so the request itself waits.
+    async fn wait_for_quota(&mut self, caller: &Gateway, key: ApiKey) -> Result<InFlight, Closed> {
+        let kind = if key == ApiKey::EndTxn { RequestKind::Ending } else { RequestKind::Ordinary };
+        loop {
+            let pause = match caller.admit(kind, true) {
+                Err(Error::Access(AccessError::QuotaExceeded { retry_after, .. })) => retry_after,
+                admitted => return Ok(admitted?),
+            };
+            tokio::select! {
+                Some(response) = self.produces.next() => self.respond(response).await?,
+                () = sleep(pause) => {}
+                () = caller.until_draining() => return Err(Closed::Quietly),
+            }
+            caller.confirm().await?;
+        }
+    }
+
+    /// Before the login, the context has the node's gateway, and serves only the audit.
+    fn context(&self, request: &Request) -> Context {
+        Context {
+            gateway: self.login.caller().unwrap_or(&self.config.gateway).clone(),
+            version: request.version,
+            correlation_id: request.correlation_id,
+            client_id: request.client_id.clone(),
+            connection: Arc::clone(self.connection),
+        }
+    }
+
+    /// Earlier produces are answered during `work`, which may wait for their memory.
+    async fn while_responding<T>(&mut self, work: impl Future<Output = T>) -> Result<T, Closed> {
+        let mut work = pin!(work);
+        loop {
+            tokio::select! {
+                biased;
+                result = &mut work => return Ok(result),
+                Some(response) = self.produces.next() => self.respond(response).await?,
+            }
+        }
+    }
+
+    async fn finish_produces(&mut self) -> Result<(), Closed> {
+        while let Some(response) = self.produces.next().await {
+            self.respond(response).await?;
+        }
+        Ok(())
+    }
+
+    /// Sends a response, together with those of the produces that the same sync has acknowledged.
+    async fn respond(&mut self, first: Response) -> Result<(), Closed> {
+        let mut next = Some(first);
+        while let Some(Response { header, body }) = next {
+            if let Some(reason) = self.connection.closing.get() {
+                return Err(Closed::because(reason));
+            }
+            if let Some(body) = body {
+                self.sender.send(&mut self.stream, header, body?).await?;
+            }
+            next = self.produces.next().now_or_never().flatten();
+        }
+        self.sender.flush(&mut self.stream).await
+    }
+}
+
+fn header_for(request: &Request) -> ResponseHeader {
+    let has_tags = request.key.response_header_version(request.version) >= 1;
+    ResponseHeader { correlation_id: request.correlation_id, has_tags }
+}
+
+fn audit_missing_right(context: &Context, request: &Request) {
+    if let Some(error) = context.gateway.take_refusal() {
+        context.audit_refusal(&format!("{:?}", request.key), &error);
+    }
+}
+
+fn millis(time: Duration) -> i32 {
+    i32::try_from(time.as_millis()).unwrap_or(i32::MAX)
+}

@@ -1,0 +1,123 @@
+//! Writes responses. Large ranges of files go out by `sendfile`, and all else in few writes.
+
+use std::future::poll_fn;
+use std::io;
+use std::time::Duration;
+
+use bytes::BufMut as _;
+use tidegate_cluster::FileRange;
+use tidegate_listener::sendfile::FileSender;
+use tidegate_listener::stream::Stream;
+use tokio::io::AsyncWriteExt as _;
+use tokio::time::timeout;
+
+use super::closed::Closed;
+use crate::wire::{Body, Part};
+
+/// A smaller range is copied, because a packet of its own would cost more.
+const SENDFILE_BYTES_MIN: u64 = 32 << 10;
+/// Bytes are gathered up to this size.
+const WRITE_BYTES: usize = 128 << 10;
+/// The time in which a client has to take each part.
+const PART_TIMEOUT: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ResponseHeader {
+    pub(super) correlation_id: i32,
+    pub(super) has_tags: bool,
+}
+
+pub(super) struct Sender {
+    files: FileSender,
+    gathered: Vec<u8>,
+}
+
+impl Sender {
+    pub(super) fn new() -> Self {
+        let files = FileSender::new(|| metrics::counter!("tidegate_fetch_bytes_total", "path" => "sendfile"));
+        Self { files, gathered: Vec::new() }
+    }
+
+    /// Adds a response. Its end may stay here until [`Sender::flush`].
+    pub(super) async fn send(
+        &mut self,
+        stream: &mut Stream,
+        header: ResponseHeader,
+        mut body: Body,
+    ) -> Result<(), Closed> {
+        let length = 4 + u64::from(header.has_tags) + body.len();
+        self.gathered.put_i32(length.try_into().map_err(|_| Closed::because("a response is too large"))?);
+        self.gathered.put_i32(header.correlation_id);
+        self.gathered.put_bytes(0, header.has_tags.into());
+
+        let mut copied = 0;
+        for part in body.take_parts() {
+            match part {
+                Part::Bytes(bytes) => self.gather(stream, &bytes).await?,
+                Part::File(range) if can_send(stream, &range) => self.send_file(stream, range).await?,
+                Part::File(mut range) => {
+                    copied += range.bytes();
+                    while range.bytes() > 0 {
+                        self.copy_file(stream, range.split_front(WRITE_BYTES as u64)).await?;
+                    }
+                }
+            }
+        }
+        if copied > 0 {
+            metrics::counter!("tidegate_fetch_bytes_total", "path" => "copy").increment(copied);
+        }
+        Ok(())
+    }
+
+    pub(super) async fn flush(&mut self, stream: &mut Stream) -> Result<(), Closed> {
+        write(stream, &std::mem::take(&mut self.gathered)).await
+    }
+
+    async fn gather(&mut self, stream: &mut Stream, bytes: &[u8]) -> Result<(), Closed> {
+        if self.gathered.len() + bytes.len() >= WRITE_BYTES {
+            self.flush(stream).await?;
+        }
+        if bytes.len() >= WRITE_BYTES {
+            return write(stream, bytes).await;
+        }
+        self.gathered.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    async fn copy_file(&mut self, stream: &mut Stream, range: FileRange) -> Result<(), Closed> {
+        if self.gathered.len() >= WRITE_BYTES {
+            write(stream, &self.gathered).await?;
+            self.gathered.clear();
+        }
+        if !range.read_cached(&mut self.gathered)? {
+            let read = tokio::task::spawn_blocking(move || range.read()).await;
+            self.gathered.extend_from_slice(&read.map_err(io::Error::from)??);
+        }
+        Ok(())
+    }
+
+    async fn send_file(&mut self, stream: &mut Stream, mut range: FileRange) -> Result<(), Closed> {
+        self.flush(stream).await?;
+        in_time(async {
+            while range.bytes() > 0 {
+                let sent = poll_fn(|context| self.files.poll_send(stream.tcp(), context, &range)).await?;
+                range.split_front(sent as u64);
+            }
+            Ok(())
+        })
+        .await
+    }
+}
+
+fn can_send(stream: &Stream, range: &FileRange) -> bool {
+    !stream.is_tls() && range.bytes() >= SENDFILE_BYTES_MIN && range.handle().is_some()
+}
+
+async fn write(stream: &mut Stream, bytes: &[u8]) -> Result<(), Closed> {
+    in_time(stream.write_all(bytes)).await?;
+    in_time(stream.flush()).await
+}
+
+async fn in_time(write: impl Future<Output = io::Result<()>>) -> Result<(), Closed> {
+    Ok(timeout(PART_TIMEOUT, write).await.map_err(|_| Closed::because("it does not read its response"))??)
+}

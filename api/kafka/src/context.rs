@@ -1,0 +1,93 @@
+//! What a handler knows of its request and its connection.
+
+use std::sync::{Arc, OnceLock};
+
+use kafka_protocol::protocol::StrBytes;
+use serde_json::{Value, json};
+use tidegate_cluster::security::{AuditKind, AuditedCall, AuditedError, AuditedRequest};
+use tidegate_cluster::{Error, Gateway};
+use tidegate_listener::client::Client;
+use tidegate_types::SideEffects;
+use tokio::time::Instant;
+
+#[derive(Debug)]
+pub(crate) struct Connection {
+    pub(crate) client: Client,
+    /// Rises with each connection that this process accepts.
+    pub(crate) number: u64,
+    pub(crate) accepted_at: Instant,
+    /// Why a handler wants the connection closed.
+    pub(crate) closing: OnceLock<String>,
+}
+
+impl Connection {
+    /// Closes the connection in place of the next response.
+    pub(crate) fn close(&self, reason: &str) {
+        self.closing.get_or_init(|| reason.to_owned());
+    }
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Context {
+    /// The gateway of the caller.
+    pub(crate) gateway: Gateway,
+    pub(crate) version: i16,
+    pub(crate) correlation_id: i32,
+    pub(crate) client_id: StrBytes,
+    pub(crate) connection: Arc<Connection>,
+}
+
+impl Context {
+    /// Makes a change, and records it in the audit topic unless it has failed without effects.
+    pub(crate) async fn audited<T, F: Future<Output = Result<T, Error>>>(
+        &self,
+        operation: &'static str,
+        path: &str,
+        body: Value,
+        change: impl FnOnce(Gateway) -> F,
+    ) -> Result<T, Error> {
+        if self.gateway.is_trusted() {
+            return change(self.gateway.clone()).await;
+        }
+
+        let event = Event { operation, path, body: Some(&body).filter(|body| !body.is_null()), error: None };
+        let fields = self.describe(event, |call| json!(call.fields()));
+        let request = Arc::new(AuditedRequest::new(AuditKind::Change, move |_| fields.clone()));
+        let result = change(self.gateway.for_request(Arc::clone(&request))).await;
+
+        let error = result.as_ref().err();
+        if error.map_or(!request.is_recorded(), |error| error.code().side_effects() != SideEffects::None) {
+            self.describe(Event { error, ..event }, |call| self.gateway.audit(AuditKind::Change, call));
+        }
+        result
+    }
+
+    /// Records that a credential was refused, or a right was missing.
+    pub(crate) fn audit_refusal(&self, operation: &str, error: &Error) {
+        let event = Event { operation, path: "", body: None, error: Some(error) };
+        self.describe(event, |call| self.gateway.audit(AuditKind::Refusal, call));
+    }
+
+    fn describe<T>(&self, event: Event<'_>, take: impl FnOnce(&AuditedCall<'_>) -> T) -> T {
+        let identity = (!self.gateway.is_trusted()).then(|| self.gateway.identity());
+        let detail = event.error.map(Error::to_string).unwrap_or_default();
+        take(&AuditedCall {
+            operation: event.operation,
+            path: event.path,
+            request_id: &format!("kafka-{}-{}", self.connection.number, self.correlation_id),
+            host: self.connection.client.address,
+            caller: identity.as_deref(),
+            error: event.error.map(|error| AuditedError { code: error.code(), detail: &detail }),
+            body: event.body,
+            created: None,
+        })
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Event<'e> {
+    operation: &'e str,
+    path: &'e str,
+    body: Option<&'e Value>,
+    error: Option<&'e Error>,
+}

@@ -1,0 +1,105 @@
+//! Kafka's codes for the errors of the gateway. A handler maps those itself that have a special code in its request.
+//! Each error that may pass gets a code after which clients try again.
+
+use std::fmt::Display;
+
+use kafka_protocol::ResponseError as Kafka;
+use kafka_protocol::protocol::StrBytes;
+use tidegate_cluster::security::{AccessError, ResourceType};
+use tidegate_cluster::{Error, MemberError};
+use tidegate_types::ErrorCode as Own;
+
+/// A message can repeat a name from the request, and must fit a string of the protocol.
+const MESSAGE_BYTES_MAX: usize = 1_000;
+
+/// The code for an operation on a topic, a partition or the cluster.
+pub(crate) fn code(error: &Error) -> i16 {
+    translate(error).code()
+}
+
+/// The code for a call of a coordinator. After an error of its partition, the client looks for the coordinator again.
+pub(crate) fn coordinator_code(error: &Error) -> i16 {
+    let translated = match translate(error) {
+        Kafka::NotLeaderOrFollower | Kafka::KafkaStorageError => Kafka::NotCoordinator,
+        Kafka::RequestTimedOut | Kafka::NotEnoughReplicas => Kafka::CoordinatorNotAvailable,
+        other => other,
+    };
+    translated.code()
+}
+
+pub(crate) fn message(error: &impl Display) -> Option<StrBytes> {
+    let mut message = error.to_string();
+    message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
+    Some(StrBytes::from_string(message))
+}
+
+pub(crate) fn text(value: impl Display) -> StrBytes {
+    StrBytes::from_string(value.to_string())
+}
+
+fn translate(error: &Error) -> Kafka {
+    if let Error::Access(AccessError::Forbidden { right: Some((_, resource)), .. }) = error {
+        return match resource {
+            ResourceType::Topic => Kafka::TopicAuthorizationFailed,
+            ResourceType::Group => Kafka::GroupAuthorizationFailed,
+            ResourceType::Cluster => Kafka::ClusterAuthorizationFailed,
+            ResourceType::TransactionalId => Kafka::TransactionalIdAuthorizationFailed,
+        };
+    }
+
+    if let Error::Member(error) = error {
+        return of_member(error);
+    }
+
+    match error.code() {
+        Own::Unauthenticated | Own::Forbidden => Kafka::ClusterAuthorizationFailed,
+        Own::TopicNotFound | Own::PartitionNotFound => Kafka::UnknownTopicOrPartition,
+        Own::TopicAlreadyExists | Own::TopicDiffers => Kafka::TopicAlreadyExists,
+        Own::UserNotFound | Own::TokenNotFound => Kafka::ResourceNotFound,
+        Own::NodeNotFound => Kafka::BrokerNotAvailable,
+        Own::ReassignmentNotFound => Kafka::NoReassignmentInProgress,
+        Own::ReassignmentInProgress => Kafka::ReassignmentInProgress,
+        Own::ValidationFailed | Own::ClusterChangeRefused => Kafka::InvalidRequest,
+        Own::UnknownConfig => Kafka::InvalidConfig,
+        Own::TooManyOpenFiles if matches!(error, Error::TooManyPartitions { .. }) => Kafka::PolicyViolation,
+
+        Own::BodyTooLarge | Own::RecordTooLarge => Kafka::MessageTooLarge,
+        Own::RecordRejected => Kafka::InvalidRecord,
+        Own::CorruptBatch => Kafka::CorruptMessage,
+        Own::OffsetOutOfRange => Kafka::OffsetOutOfRange,
+        Own::SequenceGap => Kafka::OutOfOrderSequenceNumber,
+        Own::ProducerFenced => Kafka::InvalidProducerEpoch,
+        Own::UnknownProducerId => Kafka::UnknownProducerId,
+        Own::TransactionNotFound => Kafka::InvalidProducerIdMapping,
+        Own::TransactionAborted | Own::TransactionCommitted => Kafka::InvalidTxnState,
+        Own::TransactionConflict => Kafka::ConcurrentTransactions,
+
+        Own::GroupNotFound => Kafka::GroupIdNotFound,
+        Own::GroupNotEmpty => Kafka::NonEmptyGroup,
+
+        Own::NotLeader | Own::LeaderUnavailable | Own::TopicRestoring => Kafka::NotLeaderOrFollower,
+        Own::Starting | Own::Draining | Own::NodeUnconfirmed => Kafka::NotLeaderOrFollower,
+        Own::NotEnoughReplicas => Kafka::NotEnoughReplicas,
+        Own::StorageFailed | Own::CorruptLog | Own::StorageFull | Own::TooManyOpenFiles => Kafka::KafkaStorageError,
+        Own::WriteTimeout | Own::MetadataUnavailable | Own::Overloaded | Own::QuotaExceeded => Kafka::RequestTimedOut,
+        _ => Kafka::UnknownServerError,
+    }
+}
+
+fn of_member(error: &MemberError) -> Kafka {
+    match error {
+        MemberError::Unknown(_) | MemberError::Unnamed => Kafka::UnknownMemberId,
+        MemberError::Fenced { .. } => Kafka::FencedMemberEpoch,
+        MemberError::InconsistentAssignor { .. } | MemberError::InconsistentProtocol => {
+            Kafka::InconsistentGroupProtocol
+        }
+        MemberError::InstanceInUse { .. } => Kafka::UnreleasedInstanceId,
+        MemberError::AssignedByClients => Kafka::GroupIdNotFound,
+        MemberError::InstanceFenced => Kafka::FencedInstanceId,
+        MemberError::IllegalGeneration => Kafka::IllegalGeneration,
+        MemberError::StaleEpoch => Kafka::StaleMemberEpoch,
+        MemberError::Rebalancing => Kafka::RebalanceInProgress,
+        MemberError::GroupFull => Kafka::GroupMaxSizeReached,
+        MemberError::InvalidSessionTimeout => Kafka::InvalidSessionTimeout,
+    }
+}

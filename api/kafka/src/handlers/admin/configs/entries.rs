@@ -1,0 +1,127 @@
+//! The configs of a resource, each with the sources of its value.
+
+use std::collections::BTreeMap;
+
+use tidegate_cluster::MetadataImage;
+use tidegate_types::cluster_config::{self, ClusterConfigDefinition};
+use tidegate_types::topic_config::{self, ConfigDefinition, ConfigType};
+use tidegate_types::{GroupId, NodeId, group_config};
+
+use super::translate::{ONLY_IN_KAFKA, is_unknown_to_kafka};
+
+/// Where a value is set, with Kafka's numbers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Source {
+    Topic = 1,
+    Cluster = 3,
+    /// No request changes the value.
+    Fixed = 4,
+    Default = 5,
+    Group = 8,
+}
+
+/// The value of a config in one source, under the name that the config has there.
+#[derive(Debug)]
+pub(crate) struct Setting {
+    pub(crate) name: &'static str,
+    pub(crate) value: String,
+    pub(crate) source: Source,
+}
+
+#[derive(Debug)]
+pub(crate) struct Entry {
+    pub(crate) name: &'static str,
+    pub(crate) kind: ConfigType,
+    pub(crate) description: &'static str,
+    /// Whether a client gets it without asking for its name.
+    pub(crate) is_listed: bool,
+    /// The first one applies.
+    pub(crate) overrides: Vec<Setting>,
+    pub(crate) default: Setting,
+}
+
+impl Entry {
+    fn new(name: &'static str, kind: ConfigType, description: &'static str, default: String) -> Self {
+        let default = Setting { name, value: default, source: Source::Default };
+        Self { name, kind, description, is_listed: true, overrides: Vec::new(), default }
+    }
+
+    /// A config without a definition. Its type follows from its value.
+    fn constant(name: &'static str, value: String, source: Source) -> Self {
+        let kind = match value.as_str() {
+            "" => ConfigType::ListOf(&[]),
+            "true" | "false" => ConfigType::Boolean,
+            _ => ConfigType::Integer { min: i64::MIN, max: i64::MAX },
+        };
+        let mut entry = Self::new(name, kind, "The value cannot be changed.", value);
+        entry.default.source = source;
+        entry
+    }
+
+    /// Adds the value that `values` has under `name`, with a lower priority than the earlier ones.
+    fn or_from(mut self, source: Source, values: Option<&BTreeMap<String, String>>, name: &'static str) -> Self {
+        let value = values.and_then(|values| values.get(name)).cloned();
+        self.overrides.extend(value.map(|value| Setting { name, value, source }));
+        self
+    }
+
+    /// The value that applies.
+    pub(crate) fn current(&self) -> &Setting {
+        self.overrides.first().unwrap_or(&self.default)
+    }
+}
+
+pub(crate) fn of_topic(
+    image: &MetadataImage,
+    overrides: &BTreeMap<String, String>,
+    replication_factor: u16,
+) -> Vec<Entry> {
+    let entry = |definition: &ConfigDefinition| {
+        let name = definition.name;
+        let of_cluster = cluster_config::DEFINITIONS.iter().find(|default| default.topic_config == Some(name));
+        let cluster_name = of_cluster.map_or(name, |default| default.name);
+        let default = definition.default_with(replication_factor);
+        let entry = Entry::new(cluster_name, definition.kind, definition.description, default)
+            .or_from(Source::Topic, Some(overrides), name)
+            .or_from(Source::Cluster, image.config.as_ref(), cluster_name);
+        // A mirror copies the listed configs, and Kafka refuses a topic with an unknown one.
+        Entry { name, is_listed: !is_unknown_to_kafka(name), ..entry }
+    };
+    let others = ONLY_IN_KAFKA.map(|(name, default)| Entry::constant(name, default.to_owned(), Source::Default));
+    topic_config::DEFINITIONS.iter().map(entry).chain(others).collect()
+}
+
+/// As in Kafka, only the configs that are set are listed.
+pub(super) fn of_cluster(image: &MetadataImage) -> Vec<Entry> {
+    let entry = |definition: &ClusterConfigDefinition| {
+        let default = definition.default_with(image.default_replication_factor());
+        let entry = Entry::new(definition.name, definition.kind(), definition.description(), default);
+        let entry = entry.or_from(Source::Cluster, image.config.as_ref(), definition.name);
+        Entry { is_listed: !entry.overrides.is_empty(), ..entry }
+    };
+    cluster_config::DEFINITIONS.iter().map(entry).collect()
+}
+
+/// All configs of the cluster, and the facts that connectors and consoles look for.
+pub(super) fn of_node(image: &MetadataImage, node: NodeId) -> Vec<Entry> {
+    let facts = [
+        ("broker.id", node.to_string()),
+        ("default.replication.factor", image.default_replication_factor().to_string()),
+        ("delete.topic.enable", true.to_string()),
+        ("node.id", node.to_string()),
+    ];
+    let facts = facts.map(|(name, value)| Entry::constant(name, value, Source::Fixed));
+    of_cluster(image).into_iter().map(|entry| Entry { is_listed: true, ..entry }).chain(facts).collect()
+}
+
+pub(super) fn of_group(image: &MetadataImage, group: &GroupId) -> Vec<Entry> {
+    let overrides = image.group_configs.get(group.as_str());
+    let entry = |name| {
+        let default = group_config::definition(name).ok()?;
+        let entry = Entry::new(default.name, default.kind(), default.description(), default.default().to_owned())
+            .or_from(Source::Group, overrides, name)
+            .or_from(Source::Cluster, image.config.as_ref(), default.name);
+        Some(Entry { name, ..entry })
+    };
+    group_config::NAMES.into_iter().filter_map(entry).collect()
+}

@@ -1,0 +1,20 @@
+//! The requests of administration. Each item of a request has its own result.
+
+mod acl_terms;
+mod acls;
+mod configs;
+mod elections;
+mod items;
+mod nodes;
+mod reassignments;
+mod topics;
+mod users;
+
+pub(crate) use self::acls::{create_acls, delete_acls, describe_acls};
+pub(crate) use self::configs::alter::{alter_configs, incremental_alter_configs};
+pub(crate) use self::configs::describe::{describe_configs, list_config_resources};
+pub(crate) use self::elections::elect_leaders;
+pub(crate) use self::nodes::{alter_replica_log_dirs, describe_log_dirs, describe_quorum};
+pub(crate) use self::reassignments::{alter_partition_reassignments, list_partition_reassignments};
+pub(crate) use self::topics::{create_partitions, create_topics, delete_topics};
+pub(crate) use self::users::{alter_client_quotas, describe_client_quotas, describe_user_scram_credentials};

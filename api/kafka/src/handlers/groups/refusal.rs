@@ -1,0 +1,52 @@
+//! The names in requests about groups, and the errors of these requests.
+
+use std::fmt::Display;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::protocol::StrBytes;
+use tidegate_cluster::{Error, KafkaMember};
+use tidegate_types::GroupId;
+
+use crate::context::Context;
+use crate::errors::{coordinator_code, message};
+
+pub(super) struct Refusal {
+    pub(super) code: i16,
+    pub(super) message: Option<StrBytes>,
+}
+
+impl Refusal {
+    pub(super) fn new(error: ResponseError, detail: &impl Display) -> Self {
+        Self { code: error.code(), message: message(detail) }
+    }
+}
+
+impl From<Error> for Refusal {
+    fn from(error: Error) -> Self {
+        match &error {
+            Error::Invalid(violations) if violations.iter().any(|violation| violation.code == "invalid-pattern") => {
+                Self::new(ResponseError::InvalidRegularExpression, &error)
+            }
+            _ => Self { code: coordinator_code(&error), message: message(&error) },
+        }
+    }
+}
+
+/// Checks the name of a group. Kafka's error for a bad one depends on the request.
+pub(super) fn group_id(name: &str, otherwise: ResponseError) -> Result<GroupId, Refusal> {
+    GroupId::new(name).map_err(|error| Refusal::new(otherwise, &format!("the group id is invalid: {error}")))
+}
+
+/// An empty text counts as none.
+pub(super) fn optional(text: Option<&str>) -> Option<String> {
+    text.filter(|text| !text.is_empty()).map(str::to_owned)
+}
+
+pub(super) fn named(member_id: &str, instance_id: Option<&str>, generation: i32) -> KafkaMember {
+    KafkaMember { member_id: member_id.to_owned(), instance_id: optional(instance_id), generation }
+}
+
+/// The client's address, as Kafka shows it.
+pub(super) fn client_host(context: &Context) -> String {
+    format!("/{}", context.connection.client.address)
+}

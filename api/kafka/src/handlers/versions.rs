@@ -1,0 +1,47 @@
+//! ApiVersions.
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
+use kafka_protocol::messages::{ApiKey, ApiVersionsResponse};
+
+use crate::wire::APIS;
+
+/// Clients choose their protocols for groups (KIP-848) and transactions (KIP-890) by these levels.
+const FEATURES: [(&str, i16); 2] = [("group.version", 1), ("transaction.version", 2)];
+
+pub(crate) fn api_versions() -> ApiVersionsResponse {
+    let supported = |(name, level): (&'static str, _)| {
+        SupportedFeatureKey::default().with_name(name.into()).with_min_version(level).with_max_version(level)
+    };
+    let finalized = |(name, level): (&'static str, _)| {
+        FinalizedFeatureKey::default()
+            .with_name(name.into())
+            .with_min_version_level(level)
+            .with_max_version_level(level)
+    };
+    ApiVersionsResponse::default()
+        .with_api_keys(offered())
+        .with_supported_features(FEATURES.map(supported).into())
+        .with_finalized_features(FEATURES.map(finalized).into())
+        .with_finalized_features_epoch(1)
+}
+
+/// The answer to a version of ApiVersions that the node does not know. It is sent as version 0.
+pub(crate) fn for_newer_client() -> ApiVersionsResponse {
+    let mut own = offered();
+    own.retain(|api| api.api_key == ApiKey::ApiVersions as i16);
+    ApiVersionsResponse::default().with_error_code(ResponseError::UnsupportedVersion.code()).with_api_keys(own)
+}
+
+fn offered() -> Vec<ApiVersion> {
+    let mut offered = Vec::from_iter(APIS.iter().map(|api| {
+        // librdkafka uses compression and SASL only if version 0 of these is offered. It does not send that version.
+        let is_probed = matches!(api.key, ApiKey::Produce | ApiKey::SaslHandshake);
+        ApiVersion::default()
+            .with_api_key(api.key as i16)
+            .with_min_version(if is_probed { 0 } else { *api.versions.start() })
+            .with_max_version(*api.versions.end())
+    }));
+    offered.sort_by_key(|api| api.api_key);
+    offered
+}

@@ -1,0 +1,141 @@
+//! Who the client of a connection is. It can log in again with a new credential of the same user (KIP-368).
+
+mod messages;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::{SaslAuthenticateResponse, SaslHandshakeResponse};
+use tidegate_cluster::security::{AccessError, CredentialFault};
+use tidegate_cluster::{Error, Gateway, Principal};
+use tidegate_listener::auth::{AuthError, Credential, authenticate};
+use tidegate_listener::client::Client;
+use tidegate_listener::jwt::JwtError;
+use uuid::Uuid;
+
+use self::messages::Scram;
+use crate::config::KafkaConfig;
+
+/// A second login can come in a frame of any size, and the copies of its message count in no share.
+const MESSAGE_BYTES_MAX: usize = 64 << 10;
+/// The connection keeps the first message of SCRAM until the last one.
+const SCRAM_FIRST_BYTES_MAX: usize = 4 << 10;
+
+/// The message that the client has to send next.
+enum Expected {
+    Plain,
+    Bearer,
+    ScramFirst,
+    ScramLast(Box<Scram>),
+}
+
+pub(crate) struct Login<'c> {
+    config: &'c KafkaConfig,
+    client: &'c Client,
+    caller: Option<Gateway>,
+    expected: Option<Expected>,
+}
+
+impl<'c> Login<'c> {
+    pub(crate) fn new(config: &'c KafkaConfig, client: &'c Client) -> Self {
+        Self { config, client, caller: (!config.requires_credentials).then(|| config.gateway.clone()), expected: None }
+    }
+
+    /// The caller, once it is known. Its credential may have ended since.
+    pub(crate) fn caller(&self) -> Option<&Gateway> {
+        self.caller.as_ref()
+    }
+
+    /// Checks the credential for a request. A client that has not begun to log in is the subject of its certificate.
+    pub(crate) async fn check(&mut self) -> Result<(), Error> {
+        if let Some(caller) = &self.caller {
+            return caller.check_credential();
+        }
+
+        let subject = self.client.subject.as_deref().filter(|_| self.expected.is_none());
+        let credential = Credential::Certificate(subject.ok_or(CredentialFault::Missing)?);
+        self.caller = Some(Box::pin(self.verify(credential)).await?);
+        Ok(())
+    }
+
+    pub(crate) fn handshake(&mut self, mechanism: &str) -> SaslHandshakeResponse {
+        let response = SaslHandshakeResponse::default();
+        if !self.config.requires_credentials {
+            return response.with_error_code(ResponseError::IllegalSaslState.code());
+        }
+
+        let mut offered = vec![("SCRAM-SHA-256", Expected::ScramFirst), ("OAUTHBEARER", Expected::Bearer)];
+        if self.client.is_tls || self.client.address.is_loopback() {
+            offered.push(("PLAIN", Expected::Plain));
+        }
+        let response = response.with_mechanisms(offered.iter().map(|(name, _)| (*name).into()).collect());
+
+        self.expected = offered.into_iter().find_map(|(name, first)| (name == mechanism).then_some(first));
+        let code = if self.expected.is_some() { 0 } else { ResponseError::UnsupportedSaslMechanism.code() };
+        response.with_error_code(code)
+    }
+
+    /// Takes the next message of the mechanism. The connection must end after an error.
+    pub(crate) async fn step(&mut self, message: &[u8]) -> Result<SaslAuthenticateResponse, Error> {
+        let malformed = CredentialFault::Invalid;
+        let is_kept = matches!(self.expected, Some(Expected::ScramFirst));
+        let limit = if is_kept { SCRAM_FIRST_BYTES_MAX } else { MESSAGE_BYTES_MAX };
+        if message.len() > limit {
+            return Err(malformed.into());
+        }
+
+        let message = std::str::from_utf8(message).map_err(|_| malformed)?;
+        let node = &self.config.gateway;
+
+        let presented = match self.expected.take().ok_or(malformed)? {
+            Expected::Plain => messages::plain(message).ok_or(malformed)?,
+            Expected::Bearer => messages::bearer(message).ok_or(malformed)?,
+            Expected::ScramFirst => {
+                let mut scram = Scram::begin(message, &Uuid::new_v4().simple().to_string()).ok_or(malformed)?;
+                let stored = node.scram_parameters(&scram.user);
+                let challenge = scram.challenge(&stored.salt, stored.iterations);
+                self.expected = Some(Expected::ScramLast(Box::new(scram)));
+                return Ok(success().with_auth_bytes(challenge.into()));
+            }
+            Expected::ScramLast(scram) => {
+                let last = scram.finish(message).ok_or(malformed)?;
+                let host = self.client.address;
+                let (identity, signature) = node.verify_scram(&scram.user, &last.signed, last.proof, host).await?;
+                let response = self.finish(node.on_behalf_of(identity, host), &scram.acts_as)?;
+                return Ok(response.with_auth_bytes(format!("v={}", STANDARD.encode(signature)).into()));
+            }
+        };
+
+        let caller = self.verify(presented.credential).await?;
+        self.finish(caller, &presented.acts_as)
+    }
+
+    fn finish(&mut self, caller: Gateway, acts_as: &str) -> Result<SaslAuthenticateResponse, Error> {
+        if !acts_as.is_empty() && Principal::user(acts_as).as_ref() != Some(caller.caller()) {
+            return Err(AccessError::forbidden("the authorization id is not the user of the credential").into());
+        }
+
+        // 0 means that the credential does not end.
+        let lifetime = caller.time_left().map_or(0, |left| left.as_millis().max(1));
+        match &self.caller {
+            Some(known) => known.renew(&caller)?,
+            None => self.caller = Some(caller),
+        }
+        Ok(success().with_session_lifetime_ms(i32::try_from(lifetime).unwrap_or(i32::MAX).into()))
+    }
+
+    async fn verify(&self, credential: Credential<'_>) -> Result<Gateway, Error> {
+        let verified =
+            authenticate(&self.config.gateway, self.config.issuers.as_deref(), self.client, credential).await;
+        verified.map_err(|error| match error {
+            AuthError::Cluster(error) => error,
+            AuthError::Jwt(JwtError::Invalid(_)) => CredentialFault::Invalid.into(),
+            AuthError::Jwt(JwtError::Expired) => CredentialFault::Expired.into(),
+            AuthError::Jwt(JwtError::Unavailable) => Error::Overloaded { what: "checks of the issuer's tokens" },
+        })
+    }
+}
+
+fn success() -> SaslAuthenticateResponse {
+    SaslAuthenticateResponse::default().with_error_message(None)
+}

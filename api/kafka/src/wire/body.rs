@@ -1,0 +1,81 @@
+//! The body of a response: bytes in memory, and stored batches in their files.
+
+use bytes::{Bytes, BytesMut};
+use kafka_protocol::protocol::Encodable;
+use tidegate_cluster::{FileRange, FileRanges, Permit};
+
+use super::request::WireError;
+
+/// A part of a file is brought into the page cache as a whole.
+const FILE_PART_BYTES: u64 = 1 << 20;
+
+#[derive(Debug)]
+pub(crate) enum Part {
+    Bytes(Bytes),
+    File(FileRange),
+}
+
+impl Part {
+    fn len(&self) -> u64 {
+        match self {
+            Self::Bytes(bytes) => bytes.len() as u64,
+            Self::File(range) => range.bytes(),
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Body {
+    parts: Vec<Part>,
+    /// The bytes after `parts`.
+    end: BytesMut,
+    permits: Vec<Permit>,
+}
+
+impl Body {
+    pub(crate) fn of(response: &impl Encodable, version: i16) -> Result<Self, WireError> {
+        let mut end = BytesMut::with_capacity(256);
+        response.encode(&mut end, version).map_err(|error| WireError::Encoding(error.to_string()))?;
+        Ok(Self { end, ..Self::default() })
+    }
+
+    /// The buffer for the next bytes.
+    pub(crate) fn bytes(&mut self) -> &mut BytesMut {
+        &mut self.end
+    }
+
+    pub(crate) fn push_files(&mut self, files: &FileRanges) {
+        self.close_end();
+        self.parts.extend(files.pieces(FILE_PART_BYTES).map(Part::File));
+    }
+
+    /// Keeps a permit until the body is sent.
+    pub(crate) fn hold(&mut self, permit: Permit) {
+        self.permits.push(permit);
+    }
+
+    pub(crate) fn len(&self) -> u64 {
+        self.parts.iter().map(Part::len).sum::<u64>() + self.end.len() as u64
+    }
+
+    /// Replaces the field that begins the body.
+    pub(crate) fn set_first_field(&mut self, value: i32) {
+        self.close_end();
+        if let Some(Part::Bytes(first)) = self.parts.first_mut() {
+            *first = first.slice(size_of::<i32>()..);
+            self.parts.insert(0, Part::Bytes(Bytes::copy_from_slice(&value.to_be_bytes())));
+        }
+    }
+
+    /// Takes the contents, and leaves the permits.
+    pub(crate) fn take_parts(&mut self) -> Vec<Part> {
+        self.close_end();
+        std::mem::take(&mut self.parts)
+    }
+
+    fn close_end(&mut self) {
+        if !self.end.is_empty() {
+            self.parts.push(Part::Bytes(self.end.split().freeze()));
+        }
+    }
+}

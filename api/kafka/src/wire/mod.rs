@@ -1,0 +1,14 @@
+//! Frames: their validation, and the bodies of responses.
+
+mod apis;
+mod body;
+#[cfg(test)]
+mod decoders;
+mod layout;
+mod request;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use self::apis::APIS;
+pub(crate) use self::body::{Body, Part};
+pub(crate) use self::request::{Request, WireError};

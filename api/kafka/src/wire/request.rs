@@ -1,0 +1,84 @@
+//! A frame that has passed the validation. No other bytes reach a decoder.
+
+use bytes::Bytes;
+use kafka_protocol::messages::ApiKey;
+use kafka_protocol::protocol::{Decodable, StrBytes};
+
+use super::apis::APIS;
+use super::layout::{Fault, Walk};
+
+/// About the memory for one decoded element and its part of the response.
+const ELEMENT_BYTES: usize = 256;
+
+/// Why a frame cannot be read or written.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum WireError {
+    #[error("this node does not serve version {version} of request {key}")]
+    Unknown { key: i16, version: i16 },
+    /// The client gets the versions that it can use instead.
+    #[error("this node does not serve this version of ApiVersions")]
+    NewerClient { correlation_id: i32 },
+    #[error("a frame ends before the key and the version of its request")]
+    Unnamed,
+    #[error("version {version} of request {key:?} is malformed: {reason}")]
+    Malformed { key: ApiKey, version: i16, reason: String },
+    #[error("a response cannot be encoded: {0}")]
+    Encoding(String),
+}
+
+#[derive(Debug)]
+pub(crate) struct Request {
+    pub(crate) key: ApiKey,
+    pub(crate) version: i16,
+    pub(crate) correlation_id: i32,
+    pub(crate) client_id: StrBytes,
+    /// The memory that the request takes beside its frame.
+    pub(crate) decoded_bytes: usize,
+    pub(super) body: Bytes,
+}
+
+impl Request {
+    /// Validates a frame without its length. Bytes after the last field are ignored, as by Kafka.
+    pub(crate) fn of(frame: &Bytes) -> Result<Self, WireError> {
+        let mut walk = Walk { rest: frame, ..Walk::default() };
+        let key = i16::from_be_bytes(walk.fixed().map_err(|_| WireError::Unnamed)?);
+        let version = i16::from_be_bytes(walk.fixed().map_err(|_| WireError::Unnamed)?);
+        let api = APIS.iter().find(|api| api.key as i16 == key).ok_or(WireError::Unknown { key, version })?;
+        let malformed = |fault: Fault| WireError::Malformed { key: api.key, version, reason: fault.to_owned() };
+
+        let correlation_id = i32::from_be_bytes(walk.fixed().map_err(malformed)?);
+        if !api.versions.contains(&version) {
+            return Err(match api.key {
+                ApiKey::ApiVersions => WireError::NewerClient { correlation_id },
+                _ => WireError::Unknown { key, version },
+            });
+        }
+
+        // The client's id has the old encoding in all versions.
+        let client_id = StrBytes::from_utf8(frame.slice_ref(walk.text().map_err(malformed)?)).unwrap_or_default();
+        walk.version = version;
+        walk.is_flexible = api.key.request_header_version(version) >= 2;
+        walk.row(&[]).map_err(malformed)?;
+
+        let start = frame.len() - walk.rest.len();
+        walk.row(api.fields).map_err(malformed)?;
+        let body = frame.slice(start..frame.len() - walk.rest.len());
+        Ok(Self {
+            key: api.key,
+            version,
+            correlation_id,
+            client_id,
+            decoded_bytes: walk.elements * ELEMENT_BYTES,
+            body,
+        })
+    }
+
+    /// The strings and bytes of the result are slices of the frame.
+    pub(crate) fn decode<R: Decodable>(&self) -> Result<R, WireError> {
+        R::decode(&mut self.body.clone(), self.version).map_err(|error| WireError::Malformed {
+            key: self.key,
+            version: self.version,
+            reason: error.to_string(),
+        })
+    }
+}

@@ -1,0 +1,67 @@
+//! The leases that this node gives to others by its answers. This module has no clock and does no I/O.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tidegate_types::NodeId;
+use tokio::time::Instant;
+
+use super::messages::Withdrawal;
+
+#[derive(Debug, Clone, Copy)]
+struct Withdrawn {
+    since: u64,
+    until: Instant,
+}
+
+#[derive(Debug)]
+pub(super) struct Grants {
+    /// An earlier process may have confirmed any node until then.
+    started_at: Instant,
+    confirmed_at: BTreeMap<NodeId, Instant>,
+    withdrawn: BTreeMap<NodeId, Withdrawn>,
+}
+
+impl Grants {
+    pub(super) fn new(started_at: Instant) -> Self {
+        Self { started_at, confirmed_at: BTreeMap::new(), withdrawn: BTreeMap::new() }
+    }
+
+    /// Whether a node with this `since` in the metadata is confirmed. From its fence on, the metadata alone decides.
+    pub(super) fn confirm(&mut self, node: NodeId, since: u64, now: Instant) -> bool {
+        let is_withdrawn = self.withdrawn.get(&node).is_some_and(|it| since <= it.since && now < it.until);
+        if !is_withdrawn {
+            self.confirmed_at.insert(node, now);
+        }
+        !is_withdrawn
+    }
+
+    /// Stops confirming a node, and returns what is left of its `lease`. The controller then has the time of another
+    /// lease for the fence, and may fail.
+    pub(super) fn withdraw(&mut self, withdrawal: Withdrawal, lease: Duration, now: Instant) -> Duration {
+        let Withdrawal { node, since } = withdrawal;
+        self.withdrawn.retain(|_, it| now < it.until);
+        let known = self.withdrawn.get(&node).map_or(0, |it| it.since);
+        self.withdrawn.insert(node, Withdrawn { since: since.max(known), until: now + 2 * lease });
+
+        (*self.confirmed_at.get(&node).unwrap_or(&self.started_at) + lease).saturating_duration_since(now)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_withdrawal_ends_with_the_fence_or_after_two_leases() {
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let node = NodeId::new(2);
+        for (since, seconds, is_confirmed) in [(6, 8, false), (7, 27, false), (7, 28, true), (8, 9, true)] {
+            let mut grants = Grants::new(start);
+            assert!(grants.confirm(node, 7, at(5)));
+            assert_eq!(grants.withdraw(Withdrawal { node, since: 7 }, Duration::from_secs(10), at(8)).as_secs(), 7);
+            assert_eq!(grants.confirm(node, since, at(seconds)), is_confirmed);
+        }
+    }
+}

@@ -1,0 +1,31 @@
+//! Finds coordinators for clients that call them directly.
+
+use tidegate_types::{GroupId, NodeId, PartitionIndex};
+
+use crate::coordinator::StateMachine as _;
+use crate::error::Error;
+use crate::gateway::Gateway;
+use crate::groups::GroupCoordinator;
+use crate::security::{Operation, Resource, ResourceType};
+use crate::transactions::TransactionCoordinator;
+
+impl Gateway {
+    /// The node that coordinates a group or a transactional id; `None` while there is none. The internal topic is
+    /// created at the first use. An invalid name has a coordinator too, which refuses its requests.
+    ///
+    /// # Errors
+    /// [`Error::Access`] without `describe` on the resource, or why the topic was not created.
+    pub async fn find_coordinator(&self, resource: Resource<'_>) -> Result<Option<NodeId>, Error> {
+        self.authorize(Operation::Describe, resource)?;
+        let topic = match resource.resource_type {
+            ResourceType::Group => GroupCoordinator::TOPIC,
+            ResourceType::TransactionalId => self.check_has_transactions().map(|()| TransactionCoordinator::TOPIC)?,
+            ResourceType::Topic | ResourceType::Cluster => return Ok(None),
+        };
+        let topic = self.internal_topic(topic).await?;
+
+        // Transactional ids have the rules and the hash of group ids.
+        let index = GroupId::new(resource.name).map_or(0, |name| name.partition(topic.partition_count()));
+        Ok(topic.partition(PartitionIndex::new(index)).and_then(|partition| partition.leader))
+    }
+}

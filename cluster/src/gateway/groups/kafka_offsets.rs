@@ -1,0 +1,144 @@
+//! The offsets of Kafka's clients. Each partition has its own result, and no log is looked at.
+//!
+//! An outer error concerns all partitions. It is [`Error::LeaderUnavailable`] unless this node is the coordinator.
+
+use std::collections::BTreeMap;
+
+use tidegate_types::{GroupId, TopicPartition};
+
+use super::unexpected;
+use crate::error::{CommitError, Error};
+use crate::forward::PartitionRef;
+use crate::gateway::Gateway;
+use crate::gateway::topics::violation;
+use crate::groups::{FetchedOffset, GroupCall, GroupReply, KafkaCommit, KafkaMember, KafkaOffset, OffsetsCall};
+use crate::passes::{KafkaProducer, TransactionPass};
+use crate::security::{Operation, Resource};
+
+/// Kafka's `offset.metadata.max.bytes`, which counts characters.
+const METADATA_MAX: usize = 4_096;
+/// The records of one commit have to fit into one batch.
+const COMMIT_BYTES_MAX: usize = 4 << 20;
+/// The bytes of a record without its texts, at most.
+const RECORD_BYTES: usize = 100;
+
+impl Gateway {
+    /// Commits offsets, or makes them pending in the open transaction of `client`. Returns the refused partitions; one
+    /// with too much metadata has [`Error::Invalid`].
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the offsets are too large together; the refusal of the member or of the transaction.
+    pub async fn commit_kafka_offsets(
+        &self,
+        group: &GroupId,
+        member: KafkaMember,
+        client: Option<&KafkaProducer>,
+        offsets: BTreeMap<TopicPartition, KafkaOffset>,
+    ) -> Result<BTreeMap<TopicPartition, Error>, Error> {
+        client.map_or(Ok(()), |client| self.authorize_name(&client.name))?;
+        self.authorize_member(group, [])?;
+
+        let mut refused = BTreeMap::new();
+        let mut checked = Vec::new();
+        let mut bytes = 0;
+        for (at, offset) in offsets {
+            match self.partition_for(Operation::Read, &at) {
+                Err(error) => _ = refused.insert(at, error),
+                Ok(_) if offset.metadata.chars().count() > METADATA_MAX => {
+                    refused.insert(at, violation("/metadata", "too-long", "the metadata of an offset is too long"));
+                }
+                Ok(of) => {
+                    bytes += RECORD_BYTES + group.as_str().len() + of.topic.as_str().len() + offset.metadata.len();
+                    checked.push((of, offset));
+                }
+            }
+        }
+        if bytes > COMMIT_BYTES_MAX {
+            return Err(violation("/offsets", "too-many", format!("a commit has at most {COMMIT_BYTES_MAX} bytes")));
+        }
+        if checked.is_empty() {
+            return Ok(refused);
+        }
+
+        let at = self.coordinator(group).await?;
+        let pass = match client {
+            Some(client) => Some(self.offsets_pass(&at, group, client).await?),
+            None => None,
+        };
+        let commit = KafkaCommit { member, offsets: checked, pass, caller: self.owner() };
+        self.ask_for_offsets(&at, group, OffsetsCall::Commit(commit)).await.map(|_| refused)
+    }
+
+    async fn offsets_pass(
+        &self,
+        at: &PartitionRef,
+        group: &GroupId,
+        client: &KafkaProducer,
+    ) -> Result<TransactionPass, Error> {
+        let GroupReply::Pass(pass) = self.ask_for_offsets(at, group, OffsetsCall::Pass(client.clone())).await? else {
+            return Err(unexpected());
+        };
+        if !pass.is_valid() {
+            self.ask_for_passes(client, vec![at.clone()], Some(group.clone())).await?;
+            pass.confirm();
+        }
+        Ok(pass)
+    }
+
+    /// The offsets of a group in these partitions. Without any, all its offsets in the topics that the caller may
+    /// describe.
+    ///
+    /// # Errors
+    /// [`Error::Access`], [`Error::Member`].
+    pub async fn fetch_kafka_offsets(
+        &self,
+        group: &GroupId,
+        member: KafkaMember,
+        partitions: Option<Vec<TopicPartition>>,
+    ) -> Result<BTreeMap<TopicPartition, Result<FetchedOffset, Error>>, Error> {
+        self.authorize(Operation::Describe, Resource::group(group.as_str()))?;
+        let are_named = partitions.is_some();
+        let at = self.coordinator(group).await?;
+        let reply = self.ask_for_offsets(&at, group, OffsetsCall::Fetch { member, partitions }).await?;
+        let GroupReply::Fetched(mut fetched) = reply else { return Err(unexpected()) };
+
+        fetched.retain(|(at, _)| are_named || self.sees_topic(at.topic.as_str()));
+        let checked = fetched.into_iter().map(|(at, offset)| {
+            let allowed = self.authorize(Operation::Describe, Resource::topic(at.topic.as_str()));
+            (at, allowed.map(|()| offset))
+        });
+        Ok(checked.collect())
+    }
+
+    /// Deletes a group's offsets in these partitions. Returns the refused ones.
+    ///
+    /// # Errors
+    /// [`Error::Access`], [`CommitError::GroupNotFound`], [`CommitError::GroupNotEmpty`]; [`Error::Transaction`] while
+    /// one of the offsets is pending.
+    pub async fn delete_kafka_offsets(
+        &self,
+        group: &GroupId,
+        partitions: Vec<TopicPartition>,
+    ) -> Result<BTreeMap<TopicPartition, Error>, Error> {
+        self.authorize(Operation::Delete, Resource::group(group.as_str()))?;
+        let mut refused = BTreeMap::new();
+        let mut checked = Vec::new();
+        for at in partitions {
+            match self.partition_for(Operation::Read, &at) {
+                Ok(of) => checked.push(of),
+                Err(error) => _ = refused.insert(at, error),
+            }
+        }
+
+        let at = self.coordinator(group).await?;
+        let GroupReply::InUse(in_use) = self.ask_for_offsets(&at, group, OffsetsCall::Delete(checked)).await? else {
+            return Err(unexpected());
+        };
+        refused.extend(in_use.into_iter().map(|of| (of.name(), Error::from(CommitError::TopicInUse(of.topic)))));
+        Ok(refused)
+    }
+
+    async fn ask_for_offsets(&self, at: &PartitionRef, id: &GroupId, call: OffsetsCall) -> Result<GroupReply, Error> {
+        self.broker.groups().call_local(at, GroupCall::KafkaOffsets { group: id.clone(), call }).await
+    }
+}

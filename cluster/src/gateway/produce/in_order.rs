@@ -1,0 +1,221 @@
+//! Producing for clients that send each batch to its leader themselves, in order, as Kafka's do. Each partition has its
+//! own result. Nothing is forwarded, and a full queue makes the caller wait.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tidegate_types::producer_id::{NUMBERS_MAX, number_of};
+use tidegate_types::{BatchError, BatchHeader, Codec, Offset, PartitionIndex, RecordBatch, StoredBatch};
+use tokio::time::{Instant, timeout_at};
+
+use super::error::ProduceError;
+use super::stored_batches::refused;
+use super::topic_rules::{RecordErrors, TopicRules};
+use crate::append::{Acks, AppendReceipt, Payload, PendingAppend};
+use crate::error::Error;
+use crate::gateway::Gateway;
+use crate::gateway::cpu::Work;
+use crate::gateway::topics::restore::check_restored;
+use crate::idempotence::check_assigned;
+use crate::metadata::image::{MetadataImage, Topic};
+use crate::passes::TransactionPass;
+use crate::security::Operation;
+
+/// After this time of unpacking, other callers get the core.
+const TURN: Duration = Duration::from_millis(20);
+/// Kafka does not sync, so its clients may ask for less time than a sync takes.
+const TIMEOUT_MIN: Duration = Duration::from_secs(5);
+/// Beyond this many errors of records in one request, each batch lists only its first.
+const LISTED_ERRORS_MAX: usize = 10_000;
+
+/// A topic that the caller may write to.
+#[derive(Debug, Clone)]
+pub struct WritableTopic(Arc<Topic>);
+
+/// The batch of a request for one partition, not checked yet.
+#[derive(Debug)]
+pub struct SentBatch {
+    /// The topic.
+    pub topic: WritableTopic,
+    /// The partition.
+    pub partition: PartitionIndex,
+    /// Exactly one batch.
+    pub bytes: Bytes,
+    /// The consent of the coordinator, if the batch belongs to a transaction.
+    pub pass: Option<TransactionPass>,
+}
+
+/// A batch in the queue of its partition. It is written whether or not the result is awaited.
+#[derive(Debug)]
+pub struct QueuedBatch {
+    /// The start of the partition's log.
+    pub log_start: Offset,
+    append: PendingAppend,
+    deadline: Instant,
+}
+
+impl QueuedBatch {
+    /// Waits for the acknowledgement; with [`Acks::None`], for the write.
+    ///
+    /// # Errors
+    /// As [`PendingAppend::wait`].
+    pub async fn wait(self) -> Result<AppendReceipt, Error> {
+        self.append.wait(self.deadline.saturating_duration_since(Instant::now())).await
+    }
+}
+
+/// The batches of one request on their way through the checks.
+struct Checks {
+    gateway: Gateway,
+    unchecked: VecDeque<SentBatch>,
+    checked: Vec<Result<(SentBatch, RecordBatch), ProduceError>>,
+    listed_errors: usize,
+}
+
+impl Gateway {
+    /// # Errors
+    /// [`Error::Access`], [`Error::TopicNotFound`], [`Error::TopicRestoring`]; [`Error::Invalid`] for internal topics.
+    pub fn writable_topic(&self, name: &str) -> Result<WritableTopic, Error> {
+        let topic = self.topic_for(Operation::Write, name)?;
+        self.check_not_internal(&topic.name)?;
+        check_restored(&topic)?;
+        Ok(WritableTopic(topic))
+    }
+
+    /// Checks and queues batches. Returns the result of each, in their order. A batch with an error is not written.
+    pub async fn produce_in_order(
+        &self,
+        sent: Vec<SentBatch>,
+        acks: Acks,
+        timeout: Duration,
+    ) -> Vec<Result<QueuedBatch, ProduceError>> {
+        let timeout_max = Duration::from_millis(self.broker.config().limits.produce_timeout_ms);
+        let deadline = Instant::now() + timeout.max(TIMEOUT_MIN).min(timeout_max);
+        let count = sent.len();
+        let checked = match self.check_sent(sent, deadline).await {
+            Ok(checked) => checked,
+            Err(error) => return (0..count).map(|_| Err(error.clone().into())).collect(),
+        };
+
+        let mut results = Vec::with_capacity(count);
+        for checked in checked {
+            results.push(match checked {
+                Ok((sent, batch)) => self.queue(sent, batch, acks, deadline).await.map_err(ProduceError::from),
+                Err(error) => Err(error),
+            });
+        }
+        results
+    }
+
+    async fn check_sent(
+        &self,
+        sent: Vec<SentBatch>,
+        deadline: Instant,
+    ) -> Result<Vec<Result<(SentBatch, RecordBatch), ProduceError>>, Error> {
+        let unknown_numbers = self.metadata().image.producers.claimed + 1..=NUMBERS_MAX;
+        let mut has_new_producer = false;
+        let mut work = Work::Bytes(sent.iter().map(|sent| sent.bytes.len()).sum());
+        for header in sent.iter().filter_map(|sent| BatchHeader::parse(&sent.bytes).ok()) {
+            has_new_producer |= unknown_numbers.contains(&number_of(header.producer_id));
+            if header.codec() != Codec::None {
+                work = Work::Unpacking;
+            }
+        }
+        // Another node may have just assigned the id.
+        if has_new_producer && !Box::pin(self.broker.logs().confirm_metadata()).await {
+            return Err(Error::LeaderUnavailable);
+        }
+
+        let checked = Vec::with_capacity(sent.len());
+        let mut checks = Checks { gateway: self.clone(), unchecked: sent.into(), checked, listed_errors: 0 };
+        loop {
+            checks = self.compute(work, move || checks.take_turn()).await?;
+            if checks.unchecked.is_empty() {
+                return Ok(checks.checked);
+            }
+            if Instant::now() >= deadline {
+                return Err(Error::Overloaded { what: "batches to unpack" });
+            }
+        }
+    }
+
+    async fn queue(
+        &self,
+        sent: SentBatch,
+        batch: RecordBatch,
+        acks: Acks,
+        deadline: Instant,
+    ) -> Result<QueuedBatch, Error> {
+        let SentBatch { topic: WritableTopic(topic), partition, pass, .. } = sent;
+        let partition = self.broker.partitions().leading(&topic, partition)?;
+        let bytes = batch.len();
+        let room = timeout_at(deadline, partition.reserve_in_order(bytes, self.broker.in_flight())).await;
+        let mut slot = room.map_err(|_| Error::Overloaded { what: "bytes waiting for the partition" })??;
+
+        if self.is_draining() {
+            return Err(Error::Draining);
+        }
+        if self.broker.standing().is_lost() {
+            return Err(Error::Unconfirmed);
+        }
+
+        let acks = if pass.is_some() { Acks::All } else { acks };
+        slot.pass = pass;
+        let append = slot.send(Payload::Batches(vec![batch]), bytes, acks);
+        Ok(QueuedBatch { log_start: partition.reader().log_start(), append, deadline })
+    }
+}
+
+impl Checks {
+    fn take_turn(mut self) -> Self {
+        let image = self.gateway.metadata().image;
+        let now = self.gateway.now();
+        let end = Instant::now() + TURN;
+
+        while let Some(sent) = self.unchecked.pop_front() {
+            let WritableTopic(topic) = &sent.topic;
+            let rules = TopicRules::new(&topic.config, &self.gateway.broker.config().limits, now);
+            let mut batch = check(&sent, &rules, &image);
+            if let Err(ProduceError::StoredRecords { errors, .. }) = &mut batch {
+                errors.listed.truncate(LISTED_ERRORS_MAX.saturating_sub(self.listed_errors).max(1));
+                errors.listed.shrink_to_fit();
+                self.listed_errors += errors.listed.len();
+            }
+
+            self.checked.push(batch.map(|batch| (sent, batch)));
+            if Instant::now() >= end {
+                break;
+            }
+        }
+        self
+    }
+}
+
+fn check(sent: &SentBatch, rules: &TopicRules<'_>, image: &MetadataImage) -> Result<RecordBatch, ProduceError> {
+    let stored = only_batch(&sent.bytes, rules).map_err(|error| ProduceError::Batch { batch: 0, error })?;
+    let mut errors = RecordErrors::default();
+    let transaction = sent.pass.as_ref().map(|pass| pass.holder().producer);
+    let batch = RecordBatch::validate_in(transaction, &stored, true, |record| {
+        rules.check_from_kafka(record).map_err(|error| errors.keep(&stored, record, error))
+    });
+    let batch = batch.map_err(|error| refused(0, error, errors))?;
+
+    if let Some(stamp) = batch.producer().filter(|_| sent.pass.is_none()) {
+        check_assigned(image, stamp)?;
+    }
+    Ok(batch)
+}
+
+fn only_batch(bytes: &Bytes, rules: &TopicRules<'_>) -> Result<StoredBatch, BatchError> {
+    let stored = StoredBatch::parse_sent(bytes)?;
+    let actual = stored.bytes().len();
+    if actual < bytes.len() {
+        return Err(BatchError::Rule("a request has one batch for each partition"));
+    }
+    if actual > rules.batch_bytes_max {
+        return Err(BatchError::TooLarge { actual, limit: rules.batch_bytes_max });
+    }
+    Ok(stored)
+}

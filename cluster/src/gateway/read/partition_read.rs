@@ -1,0 +1,115 @@
+//! One read of a partition that this node leads. It has records whenever the log has some from its offset on.
+
+use tidegate_storage::Isolation;
+use tidegate_types::{LeaderEpoch, Offset, SequencedBatch};
+
+use super::leader::{LeaderError, LedPartition};
+use crate::error::Error;
+use crate::stored::{FileRanges, ReadRange, find_records};
+
+/// What a reader wants of one partition.
+#[derive(Debug, Clone, Copy)]
+pub struct ReadPosition {
+    /// The next offset; `None` if the reader has named a number that no log has.
+    pub offset: Option<Offset>,
+    /// The leader epoch that the reader knows.
+    pub epoch: Option<LeaderEpoch>,
+    /// A single batch may be larger.
+    pub max_bytes: usize,
+}
+
+/// The offsets of a log that each answer names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReadEnds {
+    /// The first offset.
+    pub log_start: Offset,
+    /// The end for readers of committed records.
+    pub last_stable: Offset,
+    /// The end for other readers.
+    pub high_watermark: Offset,
+}
+
+/// What a reader gets.
+#[derive(Debug)]
+pub enum ReadContent {
+    /// The reader is at the end, or the answer is full.
+    Nothing,
+    /// Stored batches. Each has a record or a marker for the reader.
+    Batches(FileRanges),
+    /// The rest of the log has nothing for the reader. This batch without records takes its position to the end.
+    End(Box<SequencedBatch>),
+}
+
+/// The result for one partition.
+#[derive(Debug)]
+pub struct PartitionRead {
+    /// The offsets of the log.
+    pub ends: ReadEnds,
+    /// The batches.
+    pub content: ReadContent,
+    /// The number of offsets that the batches cover.
+    pub(super) offset_count: u64,
+    /// Whether the log has more than the answer.
+    pub(super) is_cut: bool,
+}
+
+impl PartitionRead {
+    /// The size of the stored batches.
+    pub(super) fn bytes(&self) -> u64 {
+        if let ReadContent::Batches(files) = &self.content { files.bytes() } else { 0 }
+    }
+}
+
+impl LedPartition {
+    /// Finds the batches from `from` on. Without `max_bytes`, it only checks the position.
+    pub(super) async fn read(
+        &self,
+        from: Offset,
+        max_bytes: Option<usize>,
+        isolation: Isolation,
+    ) -> Result<PartitionRead, LeaderError> {
+        let log_start = self.replica.reader().log_start();
+        let end = self.end(isolation);
+        if from >= end {
+            // The reader would take an empty answer for the end.
+            self.check_end()?;
+        }
+        if !(log_start..=self.offsets.log_end).contains(&from) {
+            return Err(LeaderError::OutOfRange);
+        }
+
+        let ends =
+            ReadEnds { log_start, last_stable: self.offsets.last_stable, high_watermark: self.offsets.high_watermark };
+        let nothing = PartitionRead { ends, content: ReadContent::Nothing, offset_count: 0, is_cut: from < end };
+        let Some(max_bytes) = max_bytes.filter(|_| from < end) else { return Ok(nothing) };
+
+        let mut range = ReadRange { from, to: end, max_bytes, isolation };
+        while range.from < end {
+            let (files, next) = self.find_records(range).await?;
+            if files.bytes() > 0 {
+                let content = ReadContent::Batches(files);
+                return Ok(PartitionRead { ends, content, offset_count: next.since(range.from), is_cut: next < end });
+            }
+            // A repair is shortening the log.
+            if next <= range.from {
+                return Err(Error::LeaderUnavailable.into());
+            }
+            range.from = next;
+            tokio::task::yield_now().await;
+        }
+
+        let last = end.saturating_sub(1);
+        let epoch = self.with_epoch(last, None).epoch.unwrap_or(self.epoch);
+        let batch = SequencedBatch::without_records(last, last, epoch, None).map(Box::new);
+        Ok(PartitionRead { content: batch.map_or(ReadContent::Nothing, ReadContent::End), is_cut: false, ..nothing })
+    }
+
+    async fn find_records(&self, range: ReadRange) -> Result<(FileRanges, Offset), LeaderError> {
+        let found = find_records(self.replica.reader(), range).await;
+        self.check_unchanged()?;
+        if let Some(error) = found.as_ref().err().filter(|_| !self.offsets.is_sole_replica()) {
+            self.replica.note_damage(error);
+        }
+        found?.ok_or(LeaderError::OutOfRange)
+    }
+}

@@ -1,0 +1,71 @@
+//! The sequence with which an unknown producer begins, if it sends its batches in order.
+//!
+//! A sequence above 0 has two meanings: the producer has expired here, or its earlier batches were refused and will
+//! come again. Such a producer repeats its oldest batch first. So the sequence is refused once, and is accepted if it
+//! comes again before a lower one.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use tidegate_types::ProducerStamp;
+use tidegate_types::producer_id::sequences_behind;
+use tokio::time::Instant;
+
+/// The most producers that one partition waits for. Beyond it, the oldest has to send its batch once more.
+const PRODUCERS_MAX: usize = 256;
+/// After this time without a copy, the producer has given its batch up.
+const RETRY_TIME: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Default)]
+pub(crate) struct FirstSequences {
+    lowest: VecDeque<Lowest>,
+}
+
+#[derive(Debug)]
+struct Lowest {
+    stamp: ProducerStamp,
+    seen_at: Instant,
+}
+
+impl FirstSequences {
+    /// Notes a batch that would be the first of its producer. Returns whether it repeats the lowest one so far.
+    pub(crate) fn note(&mut self, stamp: ProducerStamp, now: Instant) -> bool {
+        let seen = Lowest { stamp, seen_at: now };
+        let is_same = |known: &&mut Lowest| (known.stamp.id, known.stamp.epoch) == (stamp.id, stamp.epoch);
+        let Some(known) = self.lowest.iter_mut().find(is_same) else {
+            if stamp.sequence > 0 {
+                if self.lowest.len() == PRODUCERS_MAX {
+                    self.lowest.pop_front();
+                }
+                self.lowest.push_back(seen);
+            }
+            return false;
+        };
+
+        let is_repeated = known.stamp == stamp;
+        if sequences_behind(stamp.sequence, known.stamp.sequence).is_some() || known.seen_at + RETRY_TIME <= now {
+            *known = seen;
+        }
+        is_repeated
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_lowest_sequence_begins() {
+        let start = Instant::now();
+        let mut sequences = FirstSequences::default();
+        let mut note = |id, sequence, now| sequences.note(ProducerStamp { id, epoch: 0, sequence }, now);
+
+        assert_eq!([7, 8, 8, 7].map(|sequence| note(1, sequence, start)), [false, false, false, true]);
+        assert_eq!([7, 6, 7, 6].map(|sequence| note(2, sequence, start)), [false, false, false, true]);
+        assert_eq!([7, 0, 7, 7].map(|sequence| note(3, sequence, start)), [false; 4]);
+        assert_eq!([7, 7].map(|sequence| note(3, sequence, start + RETRY_TIME)), [false, true]);
+
+        (4..1_000).for_each(|id| _ = note(id, 1, start));
+        assert_eq!(sequences.lowest.len(), PRODUCERS_MAX);
+    }
+}

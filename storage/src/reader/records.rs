@@ -1,0 +1,183 @@
+//! Batches for readers that move on only by the records that they get.
+
+use std::ops::{ControlFlow, Range};
+
+use tidegate_types::{BatchHeader, Offset, StoredBatch};
+
+use super::LogReader;
+use super::committed::Isolation;
+use super::file_range::{FileRange, Located};
+use super::window::ReadMode;
+use crate::Error;
+use crate::segment::list::holding;
+use crate::transactions::{AbortedBatches, AbortedList, end_of};
+
+/// The most ranges in one result. A response can have a result for each of thousands of partitions.
+const RANGES_MAX: usize = 128;
+/// The most offsets whose headers one call reads after its first batch. No reader can cancel a call.
+const OFFSETS_MAX: u64 = 1 << 16;
+
+impl LogReader {
+    /// As [`LogReader::locate`], but each batch has a record or a marker in `offsets`, and all are in one segment. The
+    /// next offset may advance although there are no ranges: the caller then goes on from there.
+    ///
+    /// # Errors
+    /// As [`LogReader::locate`].
+    pub fn locate_records(
+        &self,
+        offsets: Range<Offset>,
+        max_bytes: usize,
+        isolation: Isolation,
+        mode: ReadMode,
+    ) -> Result<Located, Error> {
+        let Range { start, end } = offsets;
+        if isolation == Isolation::Uncommitted {
+            return self.shared.read(|| self.locate_records_once(start..end, max_bytes, None, mode));
+        }
+        self.shared.read_decided(|outcomes| {
+            self.locate_records_once(start..end.min(outcomes.decided_end), max_bytes, Some(&outcomes.aborted), mode)
+        })
+    }
+
+    fn locate_records_once(
+        &self,
+        offsets: Range<Offset>,
+        max_bytes: usize,
+        aborted: Option<&AbortedList>,
+        mode: ReadMode,
+    ) -> Result<Located, Error> {
+        let start = offsets.start;
+        if let Some(end) = self.dense_end(start) {
+            let found = self.locate(start, offsets.end.min(end), max_bytes, mode)?;
+            let Located::Ranges { next_offset, .. } = found else { return Ok(found) };
+            let has_aborted = aborted.is_some_and(|aborted| !aborted.overlapping(start..next_offset).is_empty());
+            // The segment may have been compacted or sealed meanwhile.
+            if !has_aborted && self.dense_end(start) >= Some(next_offset) {
+                return Ok(found);
+            }
+        }
+
+        let found = self.select(offsets, max_bytes, aborted, mode)?;
+        Ok(if start < self.log_start() { Located::Trimmed } else { found })
+    }
+
+    /// The end of the last batch in `offsets` that is not empty; their start if there is none. Looks at the last batch
+    /// first, and then goes back in steps that double. Waits for the disk.
+    pub(crate) fn find_records_end(&self, offsets: Range<Offset>) -> Result<Offset, Error> {
+        let mut found = None;
+        let mut end = offsets.end;
+        while found.is_none() && end > offsets.start {
+            let start = end.saturating_sub(offsets.end.since(end).max(1)).max(offsets.start);
+            self.each_header(start..end, ReadMode::Blocking, |header, _| {
+                if header.record_count != 0 {
+                    found = Some(end_of(header).min(offsets.end));
+                }
+                ControlFlow::Continue(())
+            })?;
+            end = start;
+        }
+        Ok(found.unwrap_or(offsets.start))
+    }
+
+    /// The end of the segment that has `start`, if each of its offsets from there on has a record.
+    fn dense_end(&self, start: Offset) -> Option<Offset> {
+        let segments = self.shared.segments.load();
+        let segment = segments.get(holding(&segments, start)).filter(|segment| segment.is_dense_from(start))?;
+        Some(segment.offsets().end).filter(|end| start < *end)
+    }
+
+    /// Reads the header of each batch.
+    fn select(
+        &self,
+        offsets: Range<Offset>,
+        max_bytes: usize,
+        aborted: Option<&AbortedList>,
+        mode: ReadMode,
+    ) -> Result<Located, Error> {
+        let active_base = self.shared.segments.load().last().map_or(offsets.start, |active| active.base);
+        let mut selection = Selection { ranges: Vec::new(), next_offset: offsets.start, room: max_bytes as u64, mode };
+        let mut scope: Option<Scope> = None;
+        let mut flow = ControlFlow::Continue(());
+
+        let is_read = self.each_header(offsets.clone(), mode, |header, place| {
+            flow = selection.visit(scope.get_or_insert_with(|| Scope::new(header, aborted)), header, place);
+            flow.map_break(drop)
+        })?;
+        if !is_read || flow == ControlFlow::Break(Stop::WouldBlock) {
+            return Ok(Located::WouldBlock);
+        }
+
+        let Selection { ranges, mut next_offset, .. } = selection;
+        if flow.is_continue() {
+            // Only a sealed segment can end with a gap.
+            next_offset = next_offset.max(offsets.end.min(active_base));
+        }
+        Ok(Located::Ranges { ranges, next_offset })
+    }
+}
+
+/// The offsets that one call looks at.
+struct Scope {
+    end: Offset,
+    aborted: Option<AbortedBatches>,
+}
+
+impl Scope {
+    fn new(first: &BatchHeader, aborted: Option<&AbortedList>) -> Self {
+        let end = end_of(first).checked_add(OFFSETS_MAX).unwrap_or(Offset::MAX);
+        Self { end, aborted: aborted.map(|aborted| aborted.batches_in(first.first_offset()..end)) }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stop {
+    Full,
+    WouldBlock,
+}
+
+struct Selection {
+    ranges: Vec<FileRange>,
+    next_offset: Offset,
+    room: u64,
+    mode: ReadMode,
+}
+
+impl Selection {
+    fn visit(&mut self, scope: &Scope, header: &BatchHeader, place: FileRange) -> ControlFlow<Stop> {
+        if header.first_offset() >= scope.end {
+            return ControlFlow::Break(Stop::Full);
+        }
+
+        let is_aborted = scope.aborted.as_ref().is_some_and(|aborted| aborted.contains(header));
+        if !is_aborted && self.has_next_record(header, &place)? {
+            let fits = |last: &FileRange| place.bytes() <= self.room && last.shares_file_with(&place);
+            if self.ranges.len() == RANGES_MAX || !self.ranges.last().is_none_or(fits) {
+                return ControlFlow::Break(Stop::Full);
+            }
+            self.room = self.room.saturating_sub(place.bytes());
+            if !self.ranges.last_mut().is_some_and(|last| last.join(&place)) {
+                self.ranges.push(place);
+            }
+        }
+        self.next_offset = end_of(header);
+        ControlFlow::Continue(())
+    }
+
+    /// Whether a batch has a record from the next offset on. One that cannot be read has, so its reader gets the error.
+    fn has_next_record(&self, header: &BatchHeader, place: &FileRange) -> ControlFlow<Stop, bool> {
+        let count = u64::from(header.record_count.unsigned_abs());
+        if count == 0 || count > self.next_offset.since(header.first_offset()) {
+            return ControlFlow::Continue(count > 0);
+        }
+        if self.mode == ReadMode::Cached {
+            return ControlFlow::Break(Stop::WouldBlock);
+        }
+        ControlFlow::Continue(last_record(place).is_none_or(|last| last >= self.next_offset))
+    }
+}
+
+fn last_record(place: &FileRange) -> Option<Offset> {
+    let batch = StoredBatch::parse(&place.read().ok()?.into()).ok()?;
+    batch.verify().ok()?;
+    Some(batch.records().ok()?.iter().last()?.ok()?.offset)
+}

@@ -1,0 +1,13 @@
+//! Kafka's protocol on real nodes.
+
+mod admin;
+mod connection;
+mod encoding;
+mod groups;
+mod listener;
+mod metadata;
+mod offsets;
+mod records;
+mod round_trip;
+mod sasl;
+mod transactions;
