@@ -25,6 +25,12 @@ struct JournalJob {
     write: Box<dyn FnOnce(&mut PartitionLog) -> Done + Send>,
 }
 
+impl JournalJob {
+    fn run(mut self) -> (Done, Box<PartitionLog>) {
+        ((self.write)(&mut self.log), self.log)
+    }
+}
+
 /// How [`DiskPool::write_and_sync`] runs a write and its sync.
 pub enum WriteMode {
     /// The journal's thread runs the write, and the writes of other logs wait for it: see
@@ -154,7 +160,11 @@ impl Shared {
         let mut jobs = VecDeque::new();
         let mut written = Vec::new();
         while self.journal_jobs.wait().map(|mut queue| std::mem::swap(&mut queue.jobs, &mut jobs)).is_some() {
-            written.extend(jobs.drain(..).map(|JournalJob { mut log, write }| (write(&mut log), log)));
+            written.extend(jobs.drain(..).map(JournalJob::run));
+            // The first append of a request wakes this thread, and the others arrive during its write.
+            std::mem::swap(&mut self.journal_jobs.state.lock().jobs, &mut jobs);
+            written.extend(jobs.drain(..).map(JournalJob::run));
+
             let start = Instant::now();
             let syncs = PartitionLog::sync_in_journal(written.iter_mut().map(|(_, log)| log.as_mut()));
             let time = start.elapsed();
@@ -225,9 +235,8 @@ impl DiskPool {
                 return shared.sync_detached(log, done, notify);
             }
             let job = JournalJob { log, write: Box::new(|_| done) };
-            if let Err(JournalJob { mut log, write }) = if is_small { shared.journal_jobs.push(job) } else { Err(job) }
-            {
-                let done = write(&mut log);
+            if let Err(job) = if is_small { shared.journal_jobs.push(job) } else { Err(job) } {
+                let (done, log) = job.run();
                 shared.sync_segment(log, done);
             }
         });

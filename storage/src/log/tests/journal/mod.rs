@@ -4,7 +4,7 @@ use std::sync::mpsc;
 
 use super::*;
 use crate::io::read_small;
-use crate::{DiskPool, WriteMode, inspect};
+use crate::{DiskPool, SyncObserver, WriteMode, inspect};
 
 mod damage;
 
@@ -194,6 +194,41 @@ fn a_failed_sync_of_the_journal_fails_no_append() {
         assert_eq!(node.append_all(), 3);
         assert_eq!(records_after(&node.disk, Crash::LoseAll), [3; 3]);
     }
+}
+
+/// A transaction writes to several partitions at once.
+#[test]
+fn appends_that_arrive_during_a_write_share_its_sync() {
+    struct Syncs(mpsc::Sender<()>);
+    impl SyncObserver for Syncs {
+        fn synced(&self, _: std::time::Duration) {
+            self.0.send(()).unwrap();
+        }
+    }
+
+    let mut node = Node::start(&Faulty::new());
+    node.append_all();
+    let (synced, syncs) = mpsc::channel();
+    let pool = DiskPool::new(1, Syncs(synced)).unwrap();
+    let append = |log: &mut PartitionLog| log.append(&[batch(log.log_end(), 1, 0)]).unwrap();
+
+    let barrier = Arc::new(std::sync::Barrier::new(2));
+    let in_write = Arc::clone(&barrier);
+    let first = move |log: &mut PartitionLog| {
+        append(log);
+        in_write.wait();
+        in_write.wait();
+    };
+    pool.write_and_sync(Box::new(node.logs.remove(0)), WriteMode::Quick, first, |_, (), _| ());
+    barrier.wait();
+    for log in node.logs.drain(..) {
+        pool.write_and_sync(Box::new(log), WriteMode::Quick, append, |_, (), _| ());
+    }
+    barrier.wait();
+
+    drop(pool);
+    assert_eq!(syncs.iter().count(), 1);
+    assert_eq!(records_after(&node.disk, Crash::LoseAll), [2; 3]);
 }
 
 /// If the later sync of a segment fails and the system drops its pages, the repair takes the acknowledged records from
