@@ -1,9 +1,11 @@
 //! Every reader gets only committed records. Most tests read the log of [`Log::fill`].
 
+use std::io::{BufReader, Write as _};
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use tidegate_client::{Client, StartPosition, Until};
+use tidegate_tests::guarded::Caller;
 use tidegate_tests::http::{self, Request};
 use tidegate_tests::live::{Socket, Stream};
 use tidegate_tests::nodes::Nodes;
@@ -415,5 +417,28 @@ fn scattered_batches_are_sent_from_memory() {
         assert_eq!(answer.header("next-offset"), Some("87"));
         assert!(answer.body == wanted, "{path}: {} of {} bytes", answer.body.len(), wanted.len());
         assert_eq!(copied() > before, path == "copy", "{path}");
+    }
+}
+
+/// Status 404 says that the offset will never have a record. About one round in 2,000 meets the moment in which the
+/// record becomes readable.
+#[test]
+fn a_record_that_arrives_during_its_read_is_not_called_missing() {
+    let (_data, node, _) = start(&[]);
+    let address = node.address();
+    let unsynced = json!({"partitions": 1, "config": {"durability": "replicated"}});
+    Caller::anonymous(address).must("PUT", "/v1/topics/race", &unsynced).unwrap();
+
+    let path = "/v1/topics/race/partitions/0/records";
+    let mut connections = [(); 5].map(|()| BufReader::new(http::connect(address).unwrap()));
+    for offset in 0..10_000 {
+        let write = Request::json(path, r#"{"records":[{"value":1}]}"#);
+        let read = Request::get(&format!("{path}/{offset}"));
+        for (connection, request) in connections.iter_mut().zip([&write, &read, &read, &read, &read]) {
+            connection.get_mut().write_all(&request.bytes(address)).unwrap();
+        }
+
+        let statuses = connections.each_mut().map(|connection| http::read_answer(connection, false).unwrap().status);
+        assert!(statuses.iter().all(|status| [200, 416].contains(status)), "offset {offset}: {statuses:?}");
     }
 }

@@ -151,13 +151,18 @@ async fn fetch_value(
 ) -> Result<Response, ApiError> {
     let gateway = state.gateway()?;
     let topic = partition_of(gateway, path.topic.as_str(), path.partition)?;
-    let one_batch = FetchRequest {
+    let one_batch = || FetchRequest {
         position: StartPosition::Offset(path.offset),
         reset: OffsetReset::Error,
         limits: FetchLimits { max_bytes: 1, min_bytes: 0, max_wait: Duration::ZERO, max_offsets: None },
         isolation: Isolation::Committed,
     };
-    let fetched = gateway.fetch(&topic, path.partition, one_batch).await?;
+    let mut fetched = gateway.fetch(&topic, path.partition, one_batch()).await?;
+    // An empty result has the offsets from after its read. The record may have become readable in between.
+    if fetched.next_offset == fetched.start && fetched.start < fetched.last_stable {
+        fetched = gateway.fetch(&topic, path.partition, one_batch()).await?;
+    }
+
     let Fetched { batches, log_start: earliest, last_stable: latest, is_end_known, leader_epoch, .. } = fetched;
     let Some(offset) = Offset::new(path.offset).filter(|offset| *offset < latest) else {
         let future = Error::OffsetOutOfRange { requested: path.offset, earliest, latest, reason: RangeReason::Future };
