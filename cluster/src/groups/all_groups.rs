@@ -367,7 +367,10 @@ impl GroupCoordinator {
         let wall = step.wall;
         let has_left = self.change(group, step, |change| {
             change.await_topics_of(member, &image, wall);
-            change.leave(member, &image)
+            let has_left = change.leave(member, &image);
+            // An HTTP member may get its first partition from one of Kafka's clients.
+            change.begin_http_topics(&image, wall);
+            has_left
         });
         if has_left {
             self.return_to_barrier(step, group);

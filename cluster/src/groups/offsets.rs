@@ -51,16 +51,21 @@ impl GroupChange<'_> {
             return;
         }
 
-        // Kafka's clients decide themselves where they begin.
-        let of_http = self.group.targets.iter().filter(|(member, _)| self.group.is_http(member));
-        let of_http: HashSet<_> = of_http.flat_map(|(_, target)| target.keys().copied()).collect();
-        for topic in image.topics.values().filter(|topic| of_http.contains(&topic.id)) {
-            self.begin_partitions(topic, wall);
-        }
+        self.begin_http_topics(image, wall);
 
         // An older program would leave the mark on a topic that is read again.
         if image.cluster_version >= version::OWNERS {
             self.mark_dropped(&self.group.topics_in_use(image), wall);
+        }
+    }
+
+    /// Stores the missing offsets of the topics that HTTP members are to read. Kafka's clients decide themselves where
+    /// they begin.
+    pub(super) fn begin_http_topics(&mut self, image: &MetadataImage, wall: Timestamp) {
+        let of_http = self.group.targets.iter().filter(|(member, _)| self.group.is_http(member));
+        let of_http: HashSet<_> = of_http.flat_map(|(_, target)| target.keys().copied()).collect();
+        for topic in image.topics.values().filter(|topic| of_http.contains(&topic.id)) {
+            self.begin_partitions(topic, wall);
         }
     }
 

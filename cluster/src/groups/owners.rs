@@ -21,8 +21,9 @@ pub(super) struct Addition<'c> {
 }
 
 impl Addition<'_> {
-    /// The bytes by which the group grows, at most.
-    fn bytes(&self, group: &Group) -> usize {
+    /// The bytes by which the group grows, at most. An offset that is `pending_for` a producer replaces only the
+    /// pending offset of that producer.
+    pub(super) fn growth(&self, group: &Group, pending_for: Option<i64>) -> Growth {
         let mut more = 0;
         if let Some((member, subscription)) = self.member {
             more += subscription
@@ -30,11 +31,15 @@ impl Addition<'_> {
                 .saturating_sub(group.subscriptions.get(member).map_or(0, GroupSubscription::bytes));
         }
         for &(topic, partition, metadata) in &self.offsets {
-            let before =
-                group.offsets.get(&(topic.clone(), partition)).map_or(0, |offset| offset_bytes(&offset.metadata));
-            more += offset_bytes(metadata).saturating_sub(before);
+            let replaced = match pending_for {
+                Some(id) => {
+                    group.pending_at(topic, partition).iter().find(|it| it.producer_id == id).map(|it| &it.offset)
+                }
+                None => group.offsets.get(&(topic.clone(), partition)),
+            };
+            more += offset_bytes(metadata).saturating_sub(replaced.map_or(0, |offset| offset_bytes(&offset.metadata)));
         }
-        more
+        Growth { caller: self.caller.clone(), is_join: self.member.is_some(), bytes: more }
     }
 }
 
@@ -67,8 +72,7 @@ impl GroupCoordinator {
         addition: &Addition<'_>,
         store: impl FnOnce(&mut Self, &mut Step) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let bytes = addition.bytes(self.groups.get(id).unwrap_or(&Group::default()));
-        let growth = Growth { caller: addition.caller.clone(), is_join: addition.member.is_some(), bytes };
+        let growth = addition.growth(self.groups.get(id).unwrap_or(&Group::default()), None);
         self.with_growth(step, id, &growth, store)
     }
 

@@ -98,7 +98,8 @@ impl GroupCoordinator {
         addition: &Addition<'_>,
         records: Vec<GroupRecord>,
     ) -> Result<(), Error> {
-        self.with_room(step, id, addition, |groups, step| {
+        let growth = addition.growth(self.groups.get(id).unwrap_or(&Group::default()), Some(producer.id));
+        self.with_growth(step, id, &growth, |groups, step| {
             groups.change(id, step, |change| {
                 // The owner of a new group is stored with its epoch.
                 if change.group.epoch.is_none() {

@@ -87,9 +87,18 @@ fn convert(barrier: &Barrier, image: &MetadataImage) -> Option<Vec<Converted>> {
 
         let Some(epoch) = participant.generation else { continue };
         let subscription = participant.member.subscribed_to(&wanted);
-        let assigned = given.partitions;
-        let ownership =
-            Ownership { epoch, previous_epoch: epoch, assigned, revoking: wanted.owned, ..Ownership::default() };
+        let mut assigned = given.partitions;
+        let mut revoking = wanted.owned;
+
+        // Only subscribed topics are authorized. An assignment of others would show which partitions exist.
+        let subscribed =
+            HashSet::<_>::from_iter(wanted.topics.iter().filter_map(|name| Some(image.topic(name.as_str())?.id)));
+        for (topic, indexes) in assigned.extract_if(.., |topic, _| !subscribed.contains(topic)) {
+            indexes.iter().for_each(|index| _ = taken.remove(&(topic, *index)));
+            revoking.entry(topic).or_default().extend(indexes);
+        }
+
+        let ownership = Ownership { epoch, previous_epoch: epoch, assigned, revoking, ..Ownership::default() };
         converted.push(Converted { member: member.clone(), subscription, ownership });
     }
 

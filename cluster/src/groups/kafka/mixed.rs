@@ -72,13 +72,11 @@ impl GroupCoordinator {
         let wanted = ConsumerSubscription::decode(&protocol.metadata, &self.image).ok();
         let wanted = wanted.filter(|it| protocol.is_replaceable(it.has_user_data));
         let wanted = wanted.ok_or(MemberError::InconsistentProtocol)?;
-        if join.needs_offer() {
-            return Ok(KafkaReply::Offered(member));
-        }
 
+        // No id is offered here, because no join waits. So an unknown id is always one that the group has expelled.
         let named = KafkaMember { member_id: member.to_string(), ..join.named() };
         let epoch = match self.find(id, &named) {
-            Err(error) if named.instance_id.is_some() && !join.member_id.is_empty() => return Err(error.into()),
+            Err(error) if !join.member_id.is_empty() => return Err(error.into()),
             found => found.ok().map(|found| found.ownership.epoch),
         };
         self.subscribe(step, (id, &member), &join.member.subscribed_to(&wanted), epoch.is_none(), caller)?;

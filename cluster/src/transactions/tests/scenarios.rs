@@ -7,7 +7,7 @@ use crate::coordinator::StateMachine as _;
 use crate::error::{AbortReason, TransactionError};
 use crate::security::principal::Principal;
 use crate::transactions::TransactionCoordinator;
-use crate::transactions::calls::{Ended, NamedProducer, Reply};
+use crate::transactions::calls::{ClientConnection, Ended, NamedProducer, Reply};
 use crate::transactions::keys::{KEY_LIFETIME, Keys, WINDOW};
 use crate::transactions::log_record::{decode, encode};
 use crate::transactions::state::LAST_EPOCH;
@@ -445,4 +445,28 @@ fn partitions_count_for_the_size_of_a_step() {
     coordinator.ask(kafka(KafkaCall::Add { producer, partitions, group: None })).unwrap();
 
     assert!(TransactionCoordinator::large_bytes(coordinator.log.last().unwrap()) > 36_000);
+}
+
+/// A client that keeps its epoch does not say which transaction it ends. A late copy is on an older connection.
+#[test]
+fn an_end_on_an_old_connection_is_refused_also_by_the_next_coordinator() {
+    let mut coordinator = Coordinator::new();
+    let producer = coordinator.kafka(INIT).unwrap();
+    let accept = |coordinator: &mut Coordinator, number| {
+        coordinator.wait(Duration::from_secs(1));
+        Some(ClientConnection { number, accepted_at: coordinator.now })
+    };
+    let is_taken = |coordinator: &mut Coordinator, connection| {
+        let call = KafkaCall::End { producer, outcome: Outcome::Commit, keeps_epoch: true, sealed: None };
+        coordinator.call(Call::Kafka { name: name(), call, connection }).is_ok()
+    };
+
+    let [old, own] = [1, 2].map(|number| accept(&mut coordinator, number));
+    coordinator.call(Call::Kafka { name: name(), call: add(producer), connection: own }).unwrap();
+    let later = accept(&mut coordinator, 3);
+    assert_eq!([old, own, later].map(|it| is_taken(&mut coordinator, it)), [false, true, true]);
+
+    coordinator.fail_over();
+    let latest = accept(&mut coordinator, 4);
+    assert_eq!([old, later, latest].map(|it| is_taken(&mut coordinator, it)), [false, false, true]);
 }

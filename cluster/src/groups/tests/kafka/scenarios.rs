@@ -5,7 +5,7 @@ use tidegate_types::{GroupId, MemberId, PartitionIndex};
 
 use super::{Held, REBALANCE_TIMEOUT, assignment, classic_join, full_heartbeat, joining};
 use crate::error::{Error, MemberError};
-use crate::groups::barrier::consumer_protocol::ConsumerSubscription;
+use crate::groups::barrier::consumer_protocol::{ConsumerAssignment, ConsumerSubscription};
 use crate::groups::kafka_calls::*;
 use crate::groups::log_record::decode;
 use crate::groups::tests::{Simulation, id, image};
@@ -201,6 +201,34 @@ fn an_assignor_with_its_own_data_keeps_its_group() {
 
     simulation.pass(45);
     assert_eq!(simulation.beat(&named("b", 0), 0), Ok(3));
+}
+
+/// It would take the join for a success, and commit its old positions in the partitions of others.
+#[test]
+fn an_expelled_member_learns_of_it_beside_other_protocols() {
+    let mut simulation = Simulation::new();
+    simulation.beat(&named("b", 0), 0).unwrap();
+    let again = joining(classic_join(&named("expelled", 1), &first(3)), "new");
+    assert!(matches!(simulation.ask(again), Err(MemberError::Unknown(_))));
+
+    let reply = simulation.ask(joining(ClassicJoin { takes_offer: true, ..join_of(&named("", 0)) }, "new"));
+    assert_eq!(simulation.joined(reply).member.as_str(), "new");
+}
+
+/// Only the topics of a subscription are authorized. Any other partition would show that it exists.
+#[test]
+fn a_conversion_assigns_only_subscribed_topics() {
+    let mut without_topics = join_of(&named("", 0));
+    without_topics.member.protocols[0].metadata = vec![0; 10].into();
+    let mut simulation = Simulation::new();
+    simulation.ask(joining(without_topics, "a")).unwrap();
+    simulation.pass(3);
+    simulation.ask(sync_of(named("a", 1), assignment(&first(9)))).unwrap();
+
+    simulation.beat(&named("b", 0), 0).unwrap();
+    let reply = simulation.ask(sync_of(named("a", 1), Bytes::new()));
+    let nothing = ConsumerAssignment::encode(&[]);
+    assert!(matches!(&reply, Ok(KafkaReply::Synced(it)) if it.assignment == nothing), "{reply:?}");
 }
 
 #[test]

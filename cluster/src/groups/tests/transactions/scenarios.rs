@@ -197,6 +197,17 @@ fn a_deleted_topic_takes_its_pending_offsets() {
     host.replay(true);
 }
 
+/// The committed offset stays in memory beside a pending one.
+#[test]
+fn a_pending_offset_does_not_take_the_room_of_the_committed_one() {
+    let large = || OffsetCommit { metadata: "m".repeat(20 << 20), ..commit(0, None, 5) };
+    Host::new().step(|groups, step| {
+        assert!(groups.decide(step, plain(large())).is_ok());
+        assert!(groups.decide(step, write(A, 0, None, large())).is_err());
+        step.records.clear();
+    });
+}
+
 /// Pending offsets count for the owner of their group until their marker.
 #[test]
 fn pending_offsets_need_room() {
