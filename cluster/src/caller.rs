@@ -190,6 +190,10 @@ impl Rights {
         quota::hold(&self.meters)
     }
 
+    pub(crate) fn bytes_within(&self, direction: Direction, time: Duration) -> usize {
+        quota::bytes_within(&self.meters, direction, time)
+    }
+
     pub(crate) fn charge(&self, clock: &dyn Clock, direction: Direction, bytes: u64) -> Duration {
         if self.meters.is_empty() {
             Duration::ZERO

@@ -15,6 +15,7 @@ tests:
       - {series: 'tidegate_disk_total_bytes{job="tidegate",instance="a",directory="/data"}', values: "1000x60"}
       - {series: 'tidegate_requests_total{job="tidegate",instance="a",api="produceRecords",code="200"}', values: "0+1000x30 0+1000x30"}
       - {series: 'tidegate_requests_total{job="tidegate",instance="a",api="produceRecords",code="503"}', values: "0+1x30 0+1x30"}
+      - {series: 'tidegate_kafka_partition_errors_total{job="tidegate",instance="a",api="Produce",error="NotLeaderOrFollower"}', values: "0+10x60"}
       - {series: 'tidegate_log_fsync_seconds_bucket{job="tidegate",instance="a",le="0.001"}', values: "0+99x60"}
       - {series: 'tidegate_log_fsync_seconds_bucket{job="tidegate",instance="a",le="+Inf"}', values: "0+99x60"}
       - {series: 'tidegate_connections_refused_total{job="tidegate",instance="a"}', values: "0x60"}
@@ -43,6 +44,7 @@ tests:
       - {series: 'tidegate_disk_total_bytes{job="tidegate",instance="a",directory="/data"}', values: "1000x60"}
       - {series: 'tidegate_requests_total{job="tidegate",instance="a",api="produceRecords",code="200"}', values: "0+90x60"}
       - {series: 'tidegate_requests_total{job="tidegate",instance="a",api="produceRecords",code="503"}', values: "0+10x60"}
+      - {series: 'tidegate_kafka_partition_errors_total{job="tidegate",instance="a",api="Produce",error="KafkaStorageError"}', values: "0+10x60"}
       - {series: 'tidegate_log_fsync_seconds_bucket{job="tidegate",instance="a",le="1"}', values: "0+90x60"}
       - {series: 'tidegate_log_fsync_seconds_bucket{job="tidegate",instance="a",le="2.5"}', values: "0+99x60"}
       - {series: 'tidegate_log_fsync_seconds_bucket{job="tidegate",instance="a",le="+Inf"}', values: "0+99x60"}
@@ -60,7 +62,7 @@ tests:
       - {series: 'tidegate_replicas_discarded_total{job="tidegate",instance="a"}', values: "0x30 1x30"}
       - {series: 'tidegate_transaction_oldest_seconds{job="tidegate",instance="a"}', values: "0x50 0+60x10"}
     promql_expr_test:
-      - {expr: 'count(count by (alertname) (ALERTS{alertstate="firing"}))', eval_time: 59m, exp_samples: [{labels: "{}", value: 19}]}
+      - {expr: 'count(count by (alertname) (ALERTS{alertstate="firing"}))', eval_time: 59m, exp_samples: [{labels: "{}", value: 20}]}
     alert_rule_test:
       - alertname: TidegateRequestsFail
         eval_time: 20m

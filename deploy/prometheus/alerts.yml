@@ -55,6 +55,15 @@ groups:
           summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.instance }} fail"
           description: "The dashboard shows the status codes: 503 is overload, a stop, a full disk, or a partition that takes no writes; 504 a slow disk; 500 is in the node's log with its `request_id`."
           runbook: docs/guide/alerts.md#tidegaterequestsfail
+      - alert: TidegateKafkaRequestsFail
+        expr: |
+          sum by (job, instance, api, error) (rate(tidegate_kafka_partition_errors_total{error=~"CorruptMessage|KafkaStorageError|NotEnoughReplicas|RequestTimedOut|UnknownServerError"}[1m])) > 0
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "Kafka's clients get {{ $labels.error }} for {{ $labels.api }} from {{ $labels.instance }}"
+          description: "Clients repeat these requests until their time is up. `tidegate cluster health` and the node's log name the cause."
+          runbook: docs/guide/alerts.md#tidegatekafkarequestsfail
       - alert: TidegateSyncsAreSlow
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(tidegate_log_fsync_seconds_bucket[5m]))) > 0.5
         for: 10m

@@ -99,6 +99,7 @@ pub const DEFINITIONS: &[MetricDefinition] = &[
     counter("tidegate_connections_refused_total", &[], Unit::Count, "Connections refused because `limit.connections` were open."),
     gauge("tidegate_kafka_connections", &[], Unit::Count, "Open connections of Kafka's clients."),
     counter("tidegate_kafka_connections_closed_total", &[], Unit::Count, "Connections of Kafka's clients that the node has closed for an error; the log has the reason."),
+    counter("tidegate_kafka_partition_errors_total", &[API, open("error")], Unit::Count, "Partitions with an error in responses to `Produce` and `Fetch`, by Kafka's name of the error."),
     histogram("tidegate_kafka_request_seconds", &[API], Unit::Seconds, "Time from a request of Kafka's protocol to its response, by request, with all waits."),
     gauge("tidegate_in_flight_bytes", &[], Unit::Bytes, "Size of the requests and responses in progress; `limit.in.flight.bytes` is the limit."),
     gauge("tidegate_live_subscriptions", &[], Unit::Count, "Open subscriptions over WebSocket, server-sent events and NDJSON."),

@@ -27,6 +27,14 @@ pub(crate) fn coordinator_code(error: &Error) -> i16 {
     translated.code()
 }
 
+/// Counts the code of a partition in the response to `api`, if it is an error.
+pub(crate) fn count_for_partition(api: &'static str, code: i16) {
+    if let Some(error) = Kafka::try_from_code(code) {
+        metrics::counter!("tidegate_kafka_partition_errors_total", "api" => api, "error" => format!("{error:?}"))
+            .increment(1);
+    }
+}
+
 pub(crate) fn message(error: &impl Display) -> Option<StrBytes> {
     let mut message = error.to_string();
     message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
@@ -52,7 +60,9 @@ fn translate(error: &Error) -> Kafka {
     }
 
     match error.code() {
-        Own::Unauthenticated | Own::Forbidden => Kafka::ClusterAuthorizationFailed,
+        // The credential has ended meanwhile. The next request closes the connection, and the client logs in again.
+        Own::Unauthenticated => Kafka::RequestTimedOut,
+        Own::Forbidden => Kafka::ClusterAuthorizationFailed,
         Own::TopicNotFound | Own::PartitionNotFound => Kafka::UnknownTopicOrPartition,
         Own::TopicAlreadyExists | Own::TopicDiffers => Kafka::TopicAlreadyExists,
         Own::UserNotFound | Own::TokenNotFound => Kafka::ResourceNotFound,
@@ -101,5 +111,19 @@ fn of_member(error: &MemberError) -> Kafka {
         MemberError::Rebalancing => Kafka::RebalanceInProgress,
         MemberError::GroupFull => Kafka::GroupMaxSizeReached,
         MemberError::InvalidSessionTimeout => Kafka::InvalidSessionTimeout,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tidegate_cluster::security::CredentialFault;
+
+    use super::*;
+
+    /// A token can expire while its produce waits. A missing right on the cluster would end an idempotent producer.
+    #[test]
+    fn an_ended_credential_is_no_final_error() {
+        let expired = Error::Access(CredentialFault::Expired.into());
+        assert!(translate(&expired).is_retriable());
     }
 }

@@ -92,7 +92,7 @@ pub enum Direction {
 pub enum RequestKind {
     /// Each limit can refuse it.
     Ordinary,
-    /// A commit or an abort, for which the readers of other users wait. Only a flood of them is refused.
+    /// A request for which others wait, such as the commit of a transaction. Only a flood of them is refused.
     Ending,
 }
 
@@ -196,6 +196,12 @@ fn limiting_in_flight(meters: &[Arc<Meter>]) -> impl Iterator<Item = &Arc<Meter>
 pub(crate) fn hold(meters: &Chain) -> InFlight {
     limiting_in_flight(meters).for_each(|meter| meter.used.lock().in_flight += 1);
     InFlight(Some(Arc::clone(meters)))
+}
+
+/// The bytes that the lowest rate allows in `time`.
+pub(crate) fn bytes_within(meters: &[Arc<Meter>], direction: Direction, time: Duration) -> usize {
+    let lowest = meters.iter().filter_map(|meter| meter.bytes_per_second(direction)).min();
+    lowest.and_then(|rate| usize::try_from(rate.get().saturating_mul(time.as_secs())).ok()).unwrap_or(usize::MAX)
 }
 
 /// Counts bytes. Returns how long a stream has to pause to keep to all rates.

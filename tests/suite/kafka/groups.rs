@@ -17,6 +17,7 @@ use tidegate_tests::oracle;
 use tidegate_tests::process::Process;
 use tidegate_tests::wait::until;
 
+use super::offsets;
 use crate::groups::{Member, partitions};
 
 const NO_DELAY: [&str; 2] = ["--set", "group.initial.rebalance.delay.ms=0"];
@@ -263,6 +264,37 @@ fn members_need_rights() {
 
     node.admin.alter("add", "alice", &["allow describe topic t"]).unwrap();
     assert_eq!(connect().call(3, &join("consumer")).unwrap().error_code, 0);
+}
+
+/// The first member to join waits for all others, however many they are.
+#[test]
+fn a_group_can_be_larger_than_its_quota_of_requests_in_flight() {
+    let node = Guarded::start(&NO_DELAY).unwrap();
+    let limited = node.admin.mint(&json!({"rate": {"in_flight": 1}})).unwrap();
+    let mut leader = offsets::connect(&node, &limited);
+    let request = join("connect").with_rebalance_timeout_ms(600_000);
+    let joined = leader.call(3, &request).unwrap();
+
+    let mut others = Vec::from_iter((0..120).map(|_| offsets::connect(&node, &limited)));
+    others.iter_mut().for_each(|other| other.send(3, &request).unwrap());
+    let count = || Some(node.admin.must("GET", "/v1/groups/g", &Value::Null).ok()?["members"].as_array()?.len());
+    node.process.until("all members have joined", || count() == Some(121));
+    assert_eq!(leader.call(3, &request.with_member_id(joined.member_id)).unwrap().members.len(), 121);
+}
+
+#[test]
+fn an_empty_instance_id_is_none_in_commits_too() {
+    let (_data, _node, _, mut client) = start();
+    let request = join("consumer").with_group_instance_id(Some("".into()));
+    let offered = client.call(5, &request).unwrap().member_id;
+    let joined = client.call(5, &request.with_member_id(offered)).unwrap();
+    client.call(3, &sync(&joined)).unwrap();
+
+    let commit = offsets::committing(vec![offsets::offset(0, 1)])
+        .with_member_id(joined.member_id)
+        .with_generation_id_or_member_epoch(joined.generation_id)
+        .with_group_instance_id(Some("".into()));
+    assert_eq!(client.call(7, &commit).unwrap().topics[0].partitions[0].error_code, 0);
 }
 
 #[test]

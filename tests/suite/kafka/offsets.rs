@@ -148,3 +148,11 @@ fn offsets_need_rights_on_the_group_and_the_topic() {
         assert_eq!(delete(client, 0), deleted, "{right}");
     }
 }
+
+/// A client may match the answers to its partitions by position.
+#[test]
+fn partitions_are_answered_in_the_order_of_the_request() {
+    let node = start();
+    let codes = commit(&mut connect(&node, &node.admin), 9, vec![offset(2, 1), offset(1, 1), offset(0, 1)]);
+    assert_eq!(codes, [3, 0, 0]);
+}

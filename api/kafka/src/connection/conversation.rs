@@ -47,11 +47,19 @@ struct Response {
     header: ResponseHeader,
     /// A produce with `acks=0` has none.
     body: Option<Result<Body, WireError>>,
+    /// A request before the login has none.
+    admitted: Option<Admitted>,
 }
 
-/// What a request holds until it is answered.
+impl Response {
+    fn to(request: &Request, body: Result<Body, WireError>) -> Self {
+        Self { header: header_for(request), body: Some(body), admitted: None }
+    }
+}
+
+/// What a request holds until its response is sent.
 struct Admitted {
-    _memory: Vec<Permit>,
+    memory: Vec<Permit>,
     _in_flight: InFlight,
     /// How long the client should wait before its next request.
     pause: Duration,
@@ -123,7 +131,8 @@ impl<'c> Conversation<'c> {
             Err(WireError::NewerClient { correlation_id }) => {
                 self.finish_produces().await?;
                 let header = ResponseHeader { correlation_id, has_tags: false };
-                return self.respond(Response { header, body: Some(Body::of(&versions::for_newer_client(), 0)) }).await;
+                let body = Some(Body::of(&versions::for_newer_client(), 0));
+                return self.respond(Response { header, body, admitted: None }).await;
             }
             request => request?,
         };
@@ -133,17 +142,20 @@ impl<'c> Conversation<'c> {
         }
 
         self.finish_produces().await?;
-        let body = match request.key {
-            ApiKey::ApiVersions => Body::of(&versions::api_versions(), request.version),
+        let version = request.version;
+        let response = match request.key {
+            ApiKey::ApiVersions => Response::to(&request, Body::of(&versions::api_versions(), version)),
             ApiKey::SaslHandshake => {
                 let mechanism = request.decode::<SaslHandshakeRequest>()?.mechanism;
-                Body::of(&self.login.handshake(&mechanism), request.version)
+                Response::to(&request, Body::of(&self.login.handshake(&mechanism), version))
             }
-            ApiKey::SaslAuthenticate => Body::of(&Box::pin(self.log_in(&request)).await?, request.version),
-            _ => Ok(self.handle(&request, frame).await?),
+            ApiKey::SaslAuthenticate => {
+                Response::to(&request, Body::of(&Box::pin(self.log_in(&request)).await?, version))
+            }
+            _ => self.handle(&request, frame).await?,
         };
         self.meters.record(request.key, begun_at);
-        self.respond(Response { header: header_for(&request), body: Some(body) }).await
+        self.respond(response).await
     }
 
     async fn log_in(&mut self, request: &Request) -> Result<SaslAuthenticateResponse, Closed> {
@@ -160,7 +172,7 @@ impl<'c> Conversation<'c> {
         let refusal = SaslAuthenticateResponse::default()
             .with_error_code(ResponseError::SaslAuthenticationFailed.code())
             .with_error_message(message(&error));
-        self.respond(Response { header: header_for(request), body: Some(Body::of(&refusal, request.version)) }).await?;
+        self.respond(Response::to(request, Body::of(&refusal, request.version))).await?;
         Err(error.into())
     }
 
@@ -176,15 +188,15 @@ impl<'c> Conversation<'c> {
         let meters = self.meters;
         self.produces.push_back(Box::pin(async move {
             let response = acknowledged.await.with_throttle_time_ms(millis(admitted.pause));
-            drop(admitted);
             meters.record(ApiKey::Produce, begun_at);
-            Response { header, body: is_answered.then(|| Body::of(&response, version)) }
+            // The memory of the request stands for the response, which has an entry for each of its partitions.
+            Response { header, body: is_answered.then(|| Body::of(&response, version)), admitted: Some(admitted) }
         }));
         Ok(())
     }
 
-    async fn handle(&mut self, request: &Request, frame: Frame) -> Result<Body, Closed> {
-        let (context, _admitted) = self.admit(request, frame).await?;
+    async fn handle(&mut self, request: &Request, frame: Frame) -> Result<Response, Closed> {
+        let (context, mut admitted) = self.admit(request, frame).await?;
         let is_fetch = request.key == ApiKey::Fetch;
         let handled = if is_fetch {
             records::fetch(&context, &mut self.fetches, request.decode()?).map(Ok).boxed()
@@ -200,20 +212,21 @@ impl<'c> Conversation<'c> {
         };
         audit_missing_right(&context, request);
 
-        // Both may have ended during a wait.
         let caller = &context.gateway;
+        let bytes = Sender::memory_for(&body);
+        if bytes > SMALL_RESPONSE_BYTES {
+            admitted.memory.push(self.wait_for_memory(caller, bytes).await?);
+        }
+
+        // Both may have ended during a wait.
         caller.confirm().await?;
         caller.check_credential()?;
 
         let pause = caller.charge(Direction::Out, body.len());
-        let bytes = body.bytes().len();
-        if bytes > SMALL_RESPONSE_BYTES {
-            body.hold(caller.in_flight().admit(bytes)?);
-        }
         if is_fetch && !pause.is_zero() {
             body.set_first_field(millis(pause));
         }
-        Ok(body)
+        Ok(Response { admitted: Some(admitted), ..Response::to(request, Ok(body)) })
     }
 
     /// Checks the credential, and waits for the caller's quota and for the memory of the decoded request.
@@ -232,23 +245,36 @@ impl<'c> Conversation<'c> {
         let in_flight = self.wait_for_quota(caller, request.key).await?;
         let pause = caller.charge(Direction::In, frame.bytes.len() as u64);
 
-        let room = self.while_responding(timeout(MEMORY_TIMEOUT, caller.in_flight().wait_for(request.decoded_bytes)));
         let mut memory = frame.memory;
-        memory.push(room.await?.map_err(|_| Closed::because("the node has no memory for its request"))?);
-        Ok((context, Admitted { _memory: memory, _in_flight: in_flight, pause }))
+        memory.push(self.wait_for_memory(caller, request.decoded_bytes).await?);
+        Ok((context, Admitted { memory, _in_flight: in_flight, pause }))
+    }
+
+    async fn wait_for_memory(&mut self, caller: &Gateway, bytes: usize) -> Result<Permit, Closed> {
+        let room = self.while_responding(timeout(MEMORY_TIMEOUT, caller.in_flight().wait_for(bytes)));
+        room.await?.map_err(|_| Closed::because("the node has no memory for its request"))
     }
 
     /// Not all clients obey `throttle_time_ms`, so the request itself waits.
     async fn wait_for_quota(&mut self, caller: &Gateway, key: ApiKey) -> Result<InFlight, Closed> {
-        let kind = if key == ApiKey::EndTxn { RequestKind::Ending } else { RequestKind::Ordinary };
+        let kind = if is_awaited_by_others(key) { RequestKind::Ending } else { RequestKind::Ordinary };
+        // These wait for the requests of all other members.
+        let holds = !matches!(key, ApiKey::JoinGroup | ApiKey::SyncGroup);
+        if let Ok(admitted) = caller.admit(kind, holds) {
+            return Ok(admitted);
+        }
+
         loop {
-            let pause = match caller.admit(kind, true) {
+            // An administrator may raise the quota.
+            let (_, rights_changed) = caller.until_rights_change();
+            let pause = match caller.admit(kind, holds) {
                 Err(Error::Access(AccessError::QuotaExceeded { retry_after, .. })) => retry_after,
                 admitted => return Ok(admitted?),
             };
             tokio::select! {
                 Some(response) = self.produces.next() => self.respond(response).await?,
                 () = sleep(pause) => {}
+                () = rights_changed => {}
                 () = caller.until_draining() => return Err(Closed::Quietly),
             }
             caller.confirm().await?;
@@ -288,7 +314,7 @@ impl<'c> Conversation<'c> {
     /// Sends a response, together with those of the produces that the same sync has acknowledged.
     async fn respond(&mut self, first: Response) -> Result<(), Closed> {
         let mut next = Some(first);
-        while let Some(Response { header, body }) = next {
+        while let Some(Response { header, body, admitted: _until_sent }) = next {
             if let Some(reason) = self.connection.closing.get() {
                 return Err(Closed::because(reason));
             }
@@ -299,6 +325,24 @@ impl<'c> Conversation<'c> {
         }
         self.sender.flush(&mut self.stream).await
     }
+}
+
+/// Whether a transaction or a member of a group would run out of time while the request waits for a quota.
+fn is_awaited_by_others(key: ApiKey) -> bool {
+    use ApiKey::*;
+    matches!(
+        key,
+        FindCoordinator
+            | JoinGroup
+            | SyncGroup
+            | Heartbeat
+            | ConsumerGroupHeartbeat
+            | LeaveGroup
+            | OffsetFetch
+            | OffsetCommit
+            | TxnOffsetCommit
+            | EndTxn
+    )
 }
 
 fn header_for(request: &Request) -> ResponseHeader {

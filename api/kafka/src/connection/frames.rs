@@ -84,7 +84,9 @@ impl<'c> Frames<'c> {
     fn begin(&mut self, has_caller: bool) -> Result<Partial, Closed> {
         let first = self.inbox.get_u32();
         let length = first as usize;
-        let limit = if has_caller { self.config.limits.body_bytes } else { ANONYMOUS_BYTES_MAX };
+        // The pool counts a frame again in the queues of partitions, and a user gets three quarters of the pool.
+        let largest = self.config.limits.body_bytes.min(self.config.limits.in_flight_bytes / 3);
+        let limit = if has_caller { largest } else { ANONYMOUS_BYTES_MAX };
         if length <= limit {
             let deadline = Instant::now() + FRAME_TIMEOUT;
             return Ok(Partial { length, bytes: Vec::new(), memory: Vec::new(), allowed: 0, deadline });

@@ -38,20 +38,21 @@ impl Sender {
         Self { files, gathered: Vec::new() }
     }
 
+    /// The most memory that a body takes until it is sent. Files are copied in pieces, if at all.
+    pub(super) fn memory_for(body: &Body) -> usize {
+        let in_files = body.file_bytes();
+        usize::try_from(body.len() - in_files + in_files.min(2 * WRITE_BYTES as u64)).unwrap_or(usize::MAX)
+    }
+
     /// Adds a response. Its end may stay here until [`Sender::flush`].
-    pub(super) async fn send(
-        &mut self,
-        stream: &mut Stream,
-        header: ResponseHeader,
-        mut body: Body,
-    ) -> Result<(), Closed> {
+    pub(super) async fn send(&mut self, stream: &mut Stream, header: ResponseHeader, body: Body) -> Result<(), Closed> {
         let length = 4 + u64::from(header.has_tags) + body.len();
         self.gathered.put_i32(length.try_into().map_err(|_| Closed::because("a response is too large"))?);
         self.gathered.put_i32(header.correlation_id);
         self.gathered.put_bytes(0, header.has_tags.into());
 
         let mut copied = 0;
-        for part in body.take_parts() {
+        for part in body.into_parts() {
             match part {
                 Part::Bytes(bytes) => self.gather(stream, &bytes).await?,
                 Part::File(range) if can_send(stream, &range) => self.send_file(stream, range).await?,

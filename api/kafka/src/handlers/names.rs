@@ -1,10 +1,9 @@
 //! The names in requests about offsets and transactions. An error is Kafka's code.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use indexmap::{IndexMap, IndexSet};
 use kafka_protocol::ResponseError as Kafka;
 use kafka_protocol::messages as wire;
-use tidegate_cluster::KafkaProducer;
+use tidegate_cluster::{KafkaMember, KafkaProducer};
 use tidegate_types::{GroupId, PartitionIndex, ProducerEpoch, TopicName, TopicPartition, TransactionalId};
 
 pub(super) fn partition(topic: &str, index: i32) -> Result<TopicPartition, i16> {
@@ -18,6 +17,15 @@ pub(super) fn group(name: &str) -> Result<GroupId, i16> {
     GroupId::new(name).map_err(|_| Kafka::InvalidGroupId.code())
 }
 
+/// An empty text counts as none.
+pub(super) fn optional(text: Option<&str>) -> Option<String> {
+    text.filter(|text| !text.is_empty()).map(str::to_owned)
+}
+
+pub(super) fn member(member_id: &str, instance_id: Option<&str>, generation: i32) -> KafkaMember {
+    KafkaMember { member_id: member_id.to_owned(), instance_id: optional(instance_id), generation }
+}
+
 pub(super) fn transactional_id(name: &str) -> Result<TransactionalId, i16> {
     TransactionalId::new(name).map_err(|_| Kafka::InvalidRequest.code())
 }
@@ -26,9 +34,9 @@ pub(super) fn producer(name: &str, id: i64, epoch: i16, keeps_epoch: bool) -> Re
     Ok(KafkaProducer { name: transactional_id(name)?, producer: ProducerEpoch { id, epoch }, keeps_epoch })
 }
 
-/// Partitions by topic, each once.
+/// Partitions by topic, each once, in the order of the request.
 #[derive(Debug, Default)]
-pub(super) struct Partitions(pub(super) BTreeMap<wire::TopicName, BTreeSet<i32>>);
+pub(super) struct Partitions(pub(super) IndexMap<wire::TopicName, IndexSet<i32>>);
 
 impl Partitions {
     pub(super) fn asked(topics: impl Iterator<Item = (wire::TopicName, Vec<i32>)>) -> Self {
@@ -52,7 +60,7 @@ impl Partitions {
         partition: impl Fn(&str, i32) -> P,
         topic: impl Fn(wire::TopicName, Vec<P>) -> T,
     ) -> Vec<T> {
-        let respond = |(name, indexes): (&wire::TopicName, &BTreeSet<i32>)| {
+        let respond = |(name, indexes): (&wire::TopicName, &IndexSet<i32>)| {
             topic(name.clone(), indexes.iter().map(|index| partition(name, *index)).collect())
         };
         self.0.iter().map(respond).collect()

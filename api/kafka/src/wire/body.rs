@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::protocol::Encodable;
-use tidegate_cluster::{FileRange, FileRanges, Permit};
+use tidegate_cluster::{FileRange, FileRanges};
 
 use super::request::WireError;
 
@@ -29,7 +29,6 @@ pub(crate) struct Body {
     parts: Vec<Part>,
     /// The bytes after `parts`.
     end: BytesMut,
-    permits: Vec<Permit>,
 }
 
 impl Body {
@@ -49,13 +48,13 @@ impl Body {
         self.parts.extend(files.pieces(FILE_PART_BYTES).map(Part::File));
     }
 
-    /// Keeps a permit until the body is sent.
-    pub(crate) fn hold(&mut self, permit: Permit) {
-        self.permits.push(permit);
-    }
-
     pub(crate) fn len(&self) -> u64 {
         self.parts.iter().map(Part::len).sum::<u64>() + self.end.len() as u64
+    }
+
+    /// The part of the length that is in files.
+    pub(crate) fn file_bytes(&self) -> u64 {
+        self.parts.iter().filter(|part| matches!(part, Part::File(_))).map(Part::len).sum()
     }
 
     /// Replaces the field that begins the body.
@@ -67,10 +66,9 @@ impl Body {
         }
     }
 
-    /// Takes the contents, and leaves the permits.
-    pub(crate) fn take_parts(&mut self) -> Vec<Part> {
+    pub(crate) fn into_parts(mut self) -> Vec<Part> {
         self.close_end();
-        std::mem::take(&mut self.parts)
+        self.parts
     }
 
     fn close_end(&mut self) {

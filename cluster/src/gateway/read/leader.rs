@@ -10,6 +10,7 @@ use crate::error::Error;
 use crate::forward::{Log, Search};
 use crate::gateway::Gateway;
 use crate::gateway::topics::restore::check_restored;
+use crate::metadata::history::TopicHistory;
 use crate::metadata::image::Topic;
 use crate::partition::{Partition, PartitionOffsets};
 use crate::subscription::OffsetQuery;
@@ -54,6 +55,7 @@ pub struct LedPartition {
     pub(super) replica: Arc<Partition>,
     pub(super) offsets: PartitionOffsets,
     pub(super) epoch: LeaderEpoch,
+    history: Arc<TopicHistory>,
 }
 
 impl Gateway {
@@ -91,7 +93,8 @@ impl Gateway {
         let offsets = replica.offsets();
         // A replica in an earlier role may lack the records of the leaders since.
         let epoch = current.filter(|_| offsets.role.epoch() == current && offsets.is_serving() && replica.is_open());
-        Ok(LedPartition { epoch: epoch.ok_or(Error::LeaderUnavailable)?, replica, offsets })
+        let history = Arc::clone(&topic.history);
+        Ok(LedPartition { epoch: epoch.ok_or(Error::LeaderUnavailable)?, replica, offsets, history })
     }
 }
 
@@ -119,18 +122,34 @@ impl LedPartition {
 
     /// Where the records up to `epoch` end, with the last epoch among them; `None` if `epoch` has not begun.
     pub fn epoch_end(&self, epoch: LeaderEpoch) -> Option<EpochOffset> {
-        if epoch >= self.epoch {
-            return (epoch == self.epoch).then(|| self.with_epoch(self.offsets.log_end, None));
+        match epoch.cmp(&self.epoch) {
+            Ordering::Greater => return self.saved_epoch_end(epoch),
+            Ordering::Equal => return Some(self.with_epoch(self.offsets.log_end, None)),
+            Ordering::Less => {}
         }
 
         let epochs = self.replica.reader().epochs();
         let (earlier, later) = epochs.split_at(epochs.partition_point(|(begun, _)| *begun <= epoch));
+        let restored_in = self.history.restored_in.get(self.replica.id().partition.get() as usize);
+        if earlier.is_empty()
+            && Some(&epoch) < restored_in
+            && let Some(saved) = self.saved_epoch_end(epoch)
+        {
+            return Some(saved);
+        }
         Some(EpochOffset {
             // The list gets the current epoch with its first record.
             offset: later.first().map_or(self.offsets.role_start, |(_, first)| *first),
             epoch: Some(earlier.last().map_or(epoch, |(last, _)| *last)),
             timestamp: None,
         })
+    }
+
+    /// Where the restored records of an epoch of the saved topic end; `None` if the topic is not restored.
+    fn saved_epoch_end(&self, epoch: LeaderEpoch) -> Option<EpochOffset> {
+        let saved = self.history.sources.first()?.partitions.get(self.replica.id().partition.get() as usize);
+        let offset = saved.map_or(Offset::ZERO, |saved| saved.resume_at(Offset::MAX, epoch));
+        Some(EpochOffset { offset, epoch: Some(epoch), timestamp: None })
     }
 
     /// A client checks its position against the end of this epoch, so it must be the one that has the offset.

@@ -360,6 +360,11 @@ impl Gateway {
             .unwrap_or_default()
     }
 
+    /// The bytes that the caller's quotas allow in `time`, which counts in whole seconds.
+    pub fn bytes_within(&self, direction: Direction, time: Duration) -> usize {
+        self.rights_of(usize::MAX, |rights, _| rights.bytes_within(direction, time)).unwrap_or_default()
+    }
+
     /// The time until the caller's credential expires; `None` if it does not.
     pub fn time_left(&self) -> Option<Duration> {
         let left = self.identity().expires_at?.millis().saturating_sub(self.now().millis());

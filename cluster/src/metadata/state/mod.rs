@@ -19,7 +19,6 @@ use tidegate_types::{ClusterId, LeaderEpoch, NodeId, Timestamp, TopicId, TopicNa
 
 use super::command::{Command, CommandRejection, CommandResult};
 use super::election::Effect;
-use super::history::HistoryChange;
 use super::image::{ClusterSecret, Growth, MetadataImage, Node, PartitionState, Producer, Topic};
 use super::records::{self, ClusterRecord, ProducerRecord};
 use crate::security::AccountChange;
@@ -289,11 +288,11 @@ impl MetadataState {
             return Err(CommandRejection::TopicExists);
         }
 
-        let id = topic.id;
-        self.put_topic(Arc::new(Topic { partitions, ..topic }));
-        changes.add(MetadataKey::Topic(id));
-        if let Some(saved_id) = saved_id {
-            self.alter_history(id, &HistoryChange::BeginRestore { saved_id })?;
+        changes.add(MetadataKey::Topic(topic.id));
+        let topic = Topic { partitions, ..topic };
+        match saved_id {
+            Some(saved_id) => self.begin_as_restored(topic, saved_id)?,
+            None => self.put_topic(Arc::new(topic)),
         }
         Ok(())
     }

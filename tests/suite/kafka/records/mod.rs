@@ -2,6 +2,7 @@
 
 mod fetch;
 mod leaders;
+mod limits;
 mod offsets;
 mod produce;
 

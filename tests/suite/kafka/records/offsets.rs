@@ -52,3 +52,38 @@ fn records_are_deleted_in_each_version() {
         assert_eq!(list(&mut client, 1, &listing(-2)), Ok((end, -1)));
     }
 }
+
+/// A Java consumer ignores metadata with a lower epoch than it has seen. If it finds no end of its own epoch, it
+/// applies `auto.offset.reset`.
+#[test]
+fn a_consumer_goes_on_after_a_restore() {
+    let (node, mut client) = start(&[], &json!({}));
+    produce(&mut client, 0, keyed(&["a"])).unwrap();
+    let node = node.restart(&[]).unwrap();
+    let client = &mut connect(&node);
+    produce(client, 0, keyed(&["b"])).unwrap();
+    let (_, seen) = list(client, 10, &listing(-1)).unwrap();
+
+    let folder = tempfile::tempdir().unwrap();
+    let backup = |verb| {
+        let mut command = std::process::Command::new(tidegate_tests::process::binary().unwrap());
+        command.args(["backup", verb]).arg(folder.path()).args(["t", "--server", &node.process.url()]);
+        let output = command.env("TIDEGATE_TOKEN", &node.admin.token).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    };
+    backup("create");
+    produce(client, 0, keyed(&["lost"])).unwrap();
+
+    for is_created_by_restore in [true, false] {
+        node.admin.must("DELETE", "/v1/topics/t", &Value::Null).unwrap();
+        if !is_created_by_restore {
+            node.admin.must("PUT", "/v1/topics/t", &json!({"partitions": 3})).unwrap();
+        }
+        backup("restore");
+        produce(client, 0, keyed(&["new"])).unwrap();
+
+        assert_eq!(epoch_end(client, 4, seen), Ok((2, seen)));
+        let (_, epoch) = list(client, 10, &listing(-1)).unwrap();
+        assert!(epoch > seen || !is_created_by_restore, "{epoch} after {seen}");
+    }
+}

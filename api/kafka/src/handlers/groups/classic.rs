@@ -13,9 +13,10 @@ use kafka_protocol::protocol::StrBytes;
 use tidegate_cluster::{ClassicJoin, ClassicMember, ClassicProtocol, ClassicSync, ClassicSynced, JoinOutcome};
 use tidegate_types::MemberId;
 
-use super::refusal::{Refusal, client_host, group_id, named, optional};
+use super::refusal::{Refusal, client_host, group_id};
 use crate::context::Context;
 use crate::errors::{coordinator_code, text};
+use crate::handlers::names::{member, optional};
 
 pub(crate) async fn join_group(context: &Context, request: JoinGroupRequest) -> JoinGroupResponse {
     let refused = JoinGroupResponse::default().with_protocol_name((context.version < 7).then(StrBytes::default));
@@ -82,7 +83,7 @@ pub(crate) async fn sync_group(context: &Context, request: SyncGroupRequest) -> 
 
 async fn sync(context: &Context, request: &SyncGroupRequest) -> Result<ClassicSynced, Refusal> {
     let mut sync = ClassicSync {
-        member: named(&request.member_id, request.group_instance_id.as_deref(), request.generation_id),
+        member: member(&request.member_id, request.group_instance_id.as_deref(), request.generation_id),
         protocol_type: optional(request.protocol_type.as_deref()),
         protocol: optional(request.protocol_name.as_deref()),
         ..ClassicSync::default()
@@ -96,7 +97,7 @@ async fn sync(context: &Context, request: &SyncGroupRequest) -> Result<ClassicSy
 }
 
 pub(crate) async fn heartbeat(context: &Context, request: HeartbeatRequest) -> HeartbeatResponse {
-    let member = named(&request.member_id, request.group_instance_id.as_deref(), request.generation_id);
+    let member = member(&request.member_id, request.group_instance_id.as_deref(), request.generation_id);
     let result = match group_id(&request.group_id, InvalidGroupId) {
         Ok(group) => context.gateway.classic_heartbeat(&group, member).await.map_err(Refusal::from),
         Err(refusal) => Err(refusal),
@@ -126,7 +127,7 @@ pub(crate) async fn leave_group(context: &Context, mut request: LeaveGroupReques
 }
 
 async fn leave(context: &Context, request: &LeaveGroupRequest) -> Result<Vec<i16>, Refusal> {
-    let members = request.members.iter().map(|it| named(&it.member_id, it.group_instance_id.as_deref(), -1)).collect();
+    let members = request.members.iter().map(|it| member(&it.member_id, it.group_instance_id.as_deref(), -1)).collect();
     let results = context.gateway.remove_members(&group_id(&request.group_id, InvalidGroupId)?, members).await?;
     Ok(results.into_iter().map(|result| result.err().map_or(0, |error| coordinator_code(&error.into()))).collect())
 }

@@ -10,9 +10,10 @@ use tidegate_cluster::{AssignedTopic, ConsumerHeartbeat, ConsumerState};
 use tidegate_types::{Assignor, PartitionIndex, TopicId, TopicName};
 use uuid::Uuid;
 
-use super::refusal::{Refusal, client_host, group_id, named, optional};
+use super::refusal::{Refusal, client_host, group_id};
 use crate::context::Context;
 use crate::errors::text;
+use crate::handlers::names::{member, optional};
 
 pub(crate) async fn consumer_group_heartbeat(
     context: &Context,
@@ -38,7 +39,7 @@ async fn beat(context: &Context, request: &ConsumerGroupHeartbeatRequest) -> Res
     let group = group_id(&request.group_id, ResponseError::InvalidRequest)?;
     let names = request.subscribed_topic_names.as_ref();
     let beat = ConsumerHeartbeat {
-        member: named(&request.member_id, request.instance_id.as_deref(), request.member_epoch),
+        member: member(&request.member_id, request.instance_id.as_deref(), request.member_epoch),
         client_id: context.client_id.to_string(),
         client_host: client_host(context),
         rack: optional(request.rack_id.as_deref()),

@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
-use tidegate_cluster::{Error, KafkaMember};
+use tidegate_cluster::Error;
 use tidegate_types::GroupId;
 
 use crate::context::Context;
@@ -35,15 +35,6 @@ impl From<Error> for Refusal {
 /// Checks the name of a group. Kafka's error for a bad one depends on the request.
 pub(super) fn group_id(name: &str, otherwise: ResponseError) -> Result<GroupId, Refusal> {
     GroupId::new(name).map_err(|error| Refusal::new(otherwise, &format!("the group id is invalid: {error}")))
-}
-
-/// An empty text counts as none.
-pub(super) fn optional(text: Option<&str>) -> Option<String> {
-    text.filter(|text| !text.is_empty()).map(str::to_owned)
-}
-
-pub(super) fn named(member_id: &str, instance_id: Option<&str>, generation: i32) -> KafkaMember {
-    KafkaMember { member_id: member_id.to_owned(), instance_id: optional(instance_id), generation }
 }
 
 /// The client's address, as Kafka shows it.

@@ -43,7 +43,7 @@ pub(crate) async fn offset_commit(context: &Context, request: OffsetCommitReques
     }
 
     let member =
-        member(&request.member_id, request.group_instance_id.as_deref(), request.generation_id_or_member_epoch);
+        names::member(&request.member_id, request.group_instance_id.as_deref(), request.generation_id_or_member_epoch);
     let refused = store(context, &request.group_id, member, None, commit.offsets).await;
 
     OffsetCommitResponse::default().with_topics(commit.asked.respond(
@@ -64,7 +64,7 @@ pub(crate) async fn txn_offset_commit(context: &Context, request: TxnOffsetCommi
         }
     }
 
-    let member = member(&request.member_id, request.group_instance_id.as_deref(), request.generation_id);
+    let member = names::member(&request.member_id, request.group_instance_id.as_deref(), request.generation_id);
     let keeps_epoch = context.version < 5;
     let client = names::producer(&request.transactional_id, *request.producer_id, request.producer_epoch, keeps_epoch);
     let refused = match client {
@@ -84,10 +84,6 @@ pub(crate) async fn txn_offset_commit(context: &Context, request: TxnOffsetCommi
 fn offset(offset: i64, leader_epoch: i32, metadata: Option<&str>) -> KafkaOffset {
     let leader_epoch = (leader_epoch >= 0).then_some(LeaderEpoch::new(leader_epoch));
     KafkaOffset { offset, leader_epoch, metadata: metadata.unwrap_or_default().to_owned() }
-}
-
-fn member(member_id: &str, instance_id: Option<&str>, generation: i32) -> KafkaMember {
-    KafkaMember { member_id: member_id.to_owned(), instance_id: instance_id.map(str::to_owned), generation }
 }
 
 async fn store(

@@ -1,10 +1,12 @@
 //! `Fetch` and its sessions. A connection has at most one session, which ends with it.
 
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 
 use kafka_protocol::ResponseError as Kafka;
 use kafka_protocol::messages::FetchRequest;
 use tidegate_cluster::gateway::{ReadPosition, ReadSet, TopicRef};
+use tidegate_cluster::security::Direction;
 use tidegate_cluster::{Error, FetchLimits};
 use tidegate_types::{Offset, TopicId};
 use uuid::Uuid;
@@ -19,6 +21,9 @@ const TOPIC_ID_VERSION: i16 = 13;
 /// The epochs of requests that name all their partitions.
 const WITHOUT_SESSION: i32 = -1;
 const NEW_SESSION: i32 = 0;
+
+/// A response uses at most this much of a quota. The next fetch waits as long, and clients give up after 30 s.
+const QUOTA_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The number of sessions that this process has begun.
 static SESSIONS: AtomicU32 = AtomicU32::new(0);
@@ -50,8 +55,9 @@ pub(crate) async fn fetch(context: &Context, state: &mut FetchState, request: Fe
     }
     state.session = session.filter(|_| !state.partitions.is_empty());
 
+    let quota_bytes = context.gateway.bytes_within(Direction::Out, QUOTA_TIME_MAX);
     let limits = FetchLimits {
-        max_bytes: size(request.max_bytes),
+        max_bytes: size(request.max_bytes).min(quota_bytes),
         min_bytes: size(request.min_bytes),
         max_wait: duration(request.max_wait_ms),
         max_offsets: None,

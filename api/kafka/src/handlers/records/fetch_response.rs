@@ -4,6 +4,7 @@ use bytes::BufMut as _;
 use tidegate_cluster::gateway::{ReadAnswer, ReadContent, ReadSet, TopicRef};
 
 use super::fields::{leader_code, storage_code};
+use crate::errors::count_for_partition;
 use crate::wire::Body;
 
 /// The first version with each of these.
@@ -66,6 +67,8 @@ impl ResponseWriter {
 
     fn partition(&mut self, answer: &ReadAnswer) {
         let code = answer.result.as_ref().err().map_or(0, leader_code);
+        count_for_partition("Fetch", code);
+
         let read = answer.result.as_ref().ok();
         let out = self.body.bytes();
         out.put_u32(answer.partition.get());

@@ -14,12 +14,14 @@ use tidegate_types::{BatchError, BatchHeader, Codec, Timestamp};
 
 use super::fields::{duration, partition, storage_code};
 use crate::context::Context;
-use crate::errors::{code, message};
+use crate::errors::{code, count_for_partition, message};
 use crate::handlers::transactions::Passes;
 
 /// The first versions whose clients know the error of a disk, and zstd.
 const STORAGE_ERROR_VERSION: i16 = 4;
 const ZSTD_VERSION: i16 = 7;
+/// Further errors of a response have only a code, so that it takes no more memory than its request.
+const MESSAGES_MAX: usize = 100;
 
 /// Returns when all batches are queued. The result waits for their acknowledgements.
 pub(crate) async fn produce(context: &Context, request: ProduceRequest) -> BoxFuture<'static, ProduceResponse> {
@@ -52,6 +54,7 @@ pub(crate) async fn produce(context: &Context, request: ProduceRequest) -> BoxFu
 
     Box::pin(async move {
         let mut queued = queued.into_iter();
+        let mut messages = 0;
         for topic in &mut topics {
             for answer in &mut topic.partition_responses {
                 match if answer.error_code == 0 { queued.next() } else { None } {
@@ -60,6 +63,10 @@ pub(crate) async fn produce(context: &Context, request: ProduceRequest) -> BoxFu
                     None => {}
                 }
                 answer.error_code = storage_code(answer.error_code, version >= STORAGE_ERROR_VERSION);
+                count_for_partition("Produce", answer.error_code);
+                messages += usize::from(answer.error_message.is_some());
+                answer.error_message.take_if(|_| messages > MESSAGES_MAX);
+
                 if let Some((connection, error)) = unanswered.as_ref().zip(Kafka::try_from_code(answer.error_code)) {
                     connection.close(&format!("a produce with acks=0 has failed: {error}"));
                 }

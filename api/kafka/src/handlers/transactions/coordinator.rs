@@ -34,7 +34,7 @@ async fn init(context: &Context, request: &InitProducerIdRequest) -> Result<Prod
     };
     let Some(name) = &request.transactional_id else {
         let assigned = context.gateway.init_producer().await.map_err(|error| match error.code() {
-            ErrorCode::Forbidden | ErrorCode::Unauthenticated => Kafka::ClusterAuthorizationFailed.code(),
+            ErrorCode::Forbidden => Kafka::ClusterAuthorizationFailed.code(),
             _ => Kafka::CoordinatorLoadInProgress.code(),
         })?;
         return Ok(ProducerEpoch { id: assigned.producer_id, epoch: 0 });

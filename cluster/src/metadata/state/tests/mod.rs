@@ -15,6 +15,7 @@ use uuid::Uuid;
 use super::super::command::tests::one_of_each;
 use super::super::image::{BoundEpochs, KafkaAddress, NodeState};
 use super::*;
+use crate::metadata::history::HistoryChange;
 
 fn node(id: u64) -> NodeId {
     NodeId::new(id)

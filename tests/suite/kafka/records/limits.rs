@@ -1,0 +1,131 @@
+//! Memory, quotas and metrics of produces and fetches.
+
+use std::io::{Read as _, Write as _};
+use std::time::Duration;
+
+use kafka_protocol::messages::{HeartbeatRequest, MetadataRequest};
+use tidegate_tests::guarded::Caller;
+use tidegate_tests::http;
+use tidegate_tests::process::Process;
+
+use super::*;
+use crate::kafka::offsets::{self, named};
+
+const IN_FLIGHT: &str = "tidegate_in_flight_bytes";
+const SMALL_POOL: [&str; 4] = ["--set", "limit.in.flight.bytes=1200000", "--set", "limit.body.bytes=1200000"];
+
+/// A node without accounts, whose metrics need no credential.
+fn open_node(arguments: &[&str]) -> (tempfile::TempDir, Process, Client) {
+    let data = tempfile::tempdir().unwrap();
+    let node = Process::start_with(data.path(), arguments).unwrap();
+    let caller = Caller::anonymous(node.address());
+    caller.must("PUT", "/v1/topics/t", &json!({"partitions": 3})).unwrap();
+    let client = Client::connect(node.kafka_address()).unwrap();
+    (data, node, client)
+}
+
+fn large_batch() -> Bytes {
+    keyed(&[&"k".repeat(900_000)])
+}
+
+/// Both responses are larger than the buffers of a socket.
+#[test]
+fn a_response_counts_until_it_is_read() {
+    let (_data, node, mut client) = open_node(&[]);
+    assert!((0..40).all(|_| produce(&mut client, 0, large_batch()).is_ok()));
+    let mut all = fetching(&[(0, 0)]);
+    all.topics[0].partitions[0].partition_max_bytes = i32::MAX;
+    let empty_batches = producing((0..199_000).map(|_| (0, Bytes::new())));
+
+    for is_fetch in [true, false] {
+        let mut client = Client::connect(node.kafka_address()).unwrap();
+        if is_fetch { client.send(12, &all) } else { client.send(12, &empty_batches) }.unwrap();
+        client.stream.read_exact(&mut [0; 4]).unwrap();
+        assert!(http::metric(node.address(), IN_FLIGHT).unwrap() > 100_000.0, "{is_fetch}");
+
+        drop(client);
+        http::await_metric(node.address(), IN_FLIGHT, 0).unwrap();
+    }
+}
+
+/// The pool has room for the request, and for its response only after other clients have left.
+#[test]
+fn a_large_response_waits_for_memory() {
+    let (_data, node, mut client) = open_node(&SMALL_POOL);
+    let caller = Caller::anonymous(node.address());
+    for topic in 0..500 {
+        caller.must("PUT", &format!("/v1/topics/{topic:0>240}"), &json!({"partitions": 1})).unwrap();
+    }
+
+    let holders = [(); 22].map(|()| {
+        let mut holder = Client::connect(node.kafka_address()).unwrap();
+        holder.stream.write_all(&[&50_000_u32.to_be_bytes()[..], &[0; 1_000]].concat()).unwrap();
+        holder
+    });
+    http::await_metric(node.address(), IN_FLIGHT, 1_100_000).unwrap();
+    client.send(12, &MetadataRequest::default().with_topics(None)).unwrap();
+    client.stream.set_read_timeout(Some(Duration::from_millis(500))).unwrap();
+    assert!(!client.is_closed());
+
+    drop(holders);
+    client.stream.set_read_timeout(None).unwrap();
+    assert_eq!(client.receive::<MetadataRequest>(12).unwrap().topics.len(), 501);
+}
+
+/// A frame needs room for itself and for its batches in their queues.
+#[test]
+fn a_frame_that_never_gets_memory_is_refused_at_once() {
+    let (_data, node, mut client) = open_node(&SMALL_POOL);
+    assert_eq!(produce(&mut client, 0, keyed(&[&"k".repeat(390_000)])), Ok(0));
+
+    let _ = client.send(12, &producing([(0, large_batch())]));
+    assert!(client.is_closed() && node.prints("the limit is 400000"), "{}", node.output());
+}
+
+/// The fetch uses the quota of a quarter of an hour. A member would be expelled meanwhile, and read the batch again.
+#[test]
+fn a_used_quota_of_bytes_delays_no_heartbeat_or_commit() {
+    let (node, mut admin) = start(&[], &json!({}));
+    assert!((0..2).all(|_| produce(&mut admin, 0, large_batch()).is_ok()));
+    let limited = node.admin.mint(&json!({"rate": {"bytes_out_per_second": 1_000}})).unwrap();
+    let mut client = offsets::connect(&node, &limited);
+
+    let mut all = fetching(&[(0, 0)]);
+    all.topics[0].partitions[0].partition_max_bytes = i32::MAX;
+    let response = client.call(12, &all).unwrap();
+    assert_eq!(fetched(&response), [(0, Ok(vec![0]))], "beyond the quota, a response has one batch");
+
+    let heartbeat = HeartbeatRequest::default().with_group_id(named("g")).with_member_id(named("m"));
+    assert_eq!(client.call(4, &heartbeat).unwrap().error_code, 25);
+    let committed = client.call(9, &offsets::committing(vec![offsets::offset(0, 1)])).unwrap();
+    assert_eq!(committed.topics[0].partitions[0].error_code, 0);
+}
+
+/// The first batch uses the quota of a quarter of an hour.
+#[test]
+fn a_waiting_produce_goes_on_when_its_quota_is_removed() {
+    let (node, _) = start(&[], &json!({}));
+    let user = node.admin.user("ann", &["allow write topic t"]).unwrap();
+    let quota = json!({"principal": "User:ann", "rate": {"bytes_in_per_second": 1_000}});
+    node.admin.must("PUT", "/v1/security/quotas", &quota).unwrap();
+
+    let mut client = offsets::connect(&node, &user);
+    for batch in [large_batch(), keyed(&["a"])] {
+        client.send(12, &producing([(0, batch)])).unwrap();
+    }
+    assert_eq!(produced(&client.receive::<ProduceRequest>(12).unwrap()), [Ok(0)]);
+
+    node.admin.must("PUT", "/v1/security/quotas", &json!({"principal": "User:ann", "rate": {}})).unwrap();
+    assert_eq!(produced(&client.receive::<ProduceRequest>(12).unwrap()), [Ok(1)]);
+}
+
+#[test]
+fn errors_of_partitions_are_counted() {
+    let (_data, node, mut client) = open_node(&[]);
+    assert_eq!((produce(&mut client, 3, keyed(&["a"])), fetch(&mut client, 9)), (Err(3), Err(1)));
+
+    for labels in [r#"api="Produce",error="UnknownTopicOrPartition""#, r#"api="Fetch",error="OffsetOutOfRange""#] {
+        let series = format!("tidegate_kafka_partition_errors_total{{{labels}}}");
+        assert_eq!(http::metric(node.address(), &series).unwrap(), 1.0, "{labels}");
+    }
+}
