@@ -430,12 +430,15 @@ fn a_record_that_arrives_during_its_read_is_not_called_missing() {
     Caller::anonymous(address).must("PUT", "/v1/topics/race", &unsynced).unwrap();
 
     let path = "/v1/topics/race/partitions/0/records";
+    let kept_alive =
+        |request: Request| String::from_utf8(request.bytes(address)).unwrap().replace("connection: close\r\n", "");
+    let write = kept_alive(Request::json(path, r#"{"records":[{"value":1}]}"#));
+
     let mut connections = [(); 5].map(|()| BufReader::new(http::connect(address).unwrap()));
     for offset in 0..10_000 {
-        let write = Request::json(path, r#"{"records":[{"value":1}]}"#);
-        let read = Request::get(&format!("{path}/{offset}"));
+        let read = kept_alive(Request::get(&format!("{path}/{offset}")));
         for (connection, request) in connections.iter_mut().zip([&write, &read, &read, &read, &read]) {
-            connection.get_mut().write_all(&request.bytes(address)).unwrap();
+            connection.get_mut().write_all(request.as_bytes()).unwrap();
         }
 
         let statuses = connections.each_mut().map(|connection| http::read_answer(connection, false).unwrap().status);
