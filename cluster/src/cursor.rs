@@ -106,7 +106,7 @@ impl TopicCursor {
         for at in &self.positions {
             put(&mut bytes, u64::from(at.partition.get() - expected));
             put(&mut bytes, at.next_offset.get());
-            put(&mut bytes, u64::from(at.epoch.get().unsigned_abs()));
+            put(&mut bytes, u64::try_from(at.epoch.get()).unwrap_or(0));
             if has_floors {
                 put_floor(&mut bytes, at.tombstone_floor, at.next_offset);
             }
@@ -262,6 +262,13 @@ mod tests {
         let positions: Vec<_> = partitions.map(|partition| position(partition, (1 << 49) - 1, (1 << 21) - 1)).collect();
         assert_eq!(positions.len(), 256);
         assert!(TopicCursor { is_whole: false, is_in_state: false, positions }.encode(TOPIC).len() <= 3_000);
+    }
+
+    /// A reader of a log that has never been open is before epoch 0. In epoch 1, it would be ahead of its leader.
+    #[test]
+    fn no_cursor_has_an_epoch_before_the_first() {
+        let cursor = |epoch| TopicCursor { is_whole: true, is_in_state: false, positions: vec![position(0, 0, epoch)] };
+        assert_eq!(TopicCursor::decode(&cursor(-1).encode(TOPIC), TOPIC), Ok(cursor(0)));
     }
 
     proptest! {

@@ -3,16 +3,22 @@
 //! Readers need it to find out whether their position still means what it did (`docs/decisions/changed-history.md`).
 //! These types are stored in the metadata, so their fields are never renamed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
-use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
+use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName};
+
+/// The names of deleted topics that are remembered.
+const RETIRED_NAMES_MAX: usize = 1_000;
 
 /// The past of one topic. Most topics have none.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TopicHistory {
+    /// The leader epoch in which its partitions begin.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub first_epoch: LeaderEpoch,
     /// The id that the topic had in its backup, if it has kept that id.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kept_id: Option<TopicId>,
@@ -28,6 +34,40 @@ pub struct TopicHistory {
     /// The partitions that lack records.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub removed: BTreeMap<PartitionIndex, Removed>,
+}
+
+fn is_zero(epoch: &LeaderEpoch) -> bool {
+    *epoch == LeaderEpoch::ZERO
+}
+
+/// The names of the latest deleted topics, the oldest first.
+///
+/// Kafka's consumers keep their positions by the name of a topic. They check them only when the leader epoch rises.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct RetiredNames(VecDeque<RetiredName>);
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct RetiredName {
+    name: TopicName,
+    /// The highest leader epoch of the topic's partitions.
+    last_epoch: LeaderEpoch,
+}
+
+impl RetiredNames {
+    pub(super) fn retire(&mut self, name: TopicName, last_epoch: LeaderEpoch) {
+        let Self(names) = self;
+        names.retain(|retired| retired.name != name);
+        names.drain(..names.len().saturating_sub(RETIRED_NAMES_MAX - 1));
+        names.push_back(RetiredName { name, last_epoch });
+    }
+
+    /// The leader epoch in which a new topic with this name begins.
+    pub(super) fn first_epoch(&self, name: &TopicName) -> LeaderEpoch {
+        let Self(names) = self;
+        let retired = names.iter().find(|retired| retired.name == *name);
+        LeaderEpoch::new(retired.map_or(0, |retired| retired.last_epoch.get().saturating_add(1)))
+    }
 }
 
 /// The records that a partition lacks between its start and its end, without those that a later record has replaced.

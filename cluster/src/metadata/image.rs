@@ -14,7 +14,7 @@ use tidegate_types::{
 
 use super::evidence::Evidence;
 pub use super::growth::Growth;
-use super::history::TopicHistory;
+use super::history::{RetiredNames, TopicHistory};
 pub use super::node::{KafkaAddress, Node, NodeProcess, NodeState, Roles};
 pub use super::producers::{BoundEpochs, Producer, Producers};
 pub(crate) use super::producers::{owner_and_name, stored_name};
@@ -52,6 +52,8 @@ pub struct MetadataImage {
     pub reassignments: BTreeMap<u64, Reassignment>,
     /// The latest topics that were deleted, the oldest first. A node that was down removes their directories.
     pub deleted_topics: VecDeque<TopicId>,
+    /// The leader epochs that the names of deleted topics have used.
+    pub retired_names: Arc<RetiredNames>,
     /// Nodes by id.
     pub nodes: BTreeMap<NodeId, Node>,
     /// Topics by name.

@@ -12,7 +12,7 @@ use tidegate_types::{ClusterId, LeaderEpoch, NodeId, Timestamp, TopicConfig, Top
 use uuid::Uuid;
 
 use super::evidence::Evidence;
-use super::history::TopicHistory;
+use super::history::{RetiredNames, TopicHistory};
 use super::image::{
     ClusterSecret, Growth, KafkaAddress, MetadataImage, Node, NodeProcess, NodeState, PartitionMove, PartitionState,
     Producer, Reassignment, Topic,
@@ -39,6 +39,8 @@ pub(super) struct ClusterRecord {
     pub(super) reassignments: BTreeMap<u64, Reassignment>,
     #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
     pub(super) deleted_topics: VecDeque<TopicId>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) retired_names: Arc<RetiredNames>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) group_configs: BTreeMap<String, BTreeMap<String, String>>,
 }
@@ -160,6 +162,7 @@ pub(super) fn cluster_record(image: &MetadataImage) -> Option<ClusterRecord> {
         version: image.cluster_version,
         reassignments: image.reassignments.clone(),
         deleted_topics: image.deleted_topics.clone(),
+        retired_names: Arc::clone(&image.retired_names),
         group_configs: BTreeMap::clone(&image.group_configs),
     })
 }

@@ -37,10 +37,7 @@ class Case(NamedTuple):
     record_bytes: int
     # The number of records in a round.
     records: int
-
-    @property
-    def topic(self):
-        return "-".join(map(str, self))
+    topic: str
 
 
 class Server(NamedTuple):
@@ -105,11 +102,11 @@ class Tools:
         if "done\n" not in self.jvm.stdout:
             sys.exit(f"{server.name} does not {action} the topic")
 
-    def produce(self, server, case):
+    def produce(self, server, case, *configs):
         # With --record-size, the tool spends most of its time on random letters.
         lines = ("".join(random.choices(string.ascii_uppercase, k=case.record_bytes)) for _ in range(100))
         self.payloads.write_text("\n".join(lines))
-        arguments = ["--throughput", -1, "--payload-file", self.payloads, "--command-property", "acks=all"]
+        arguments = ["--throughput", -1, "--payload-file", self.payloads, "--command-property", "acks=all", *configs]
         summary = rf"\b{case.records} records sent, ([\d.]+) records/sec.*99th"
         return float(self.run("ProducerPerformance", server, case, arguments + self.producer_configs, summary)[1])
 
@@ -118,6 +115,13 @@ class Tools:
         summary = rf", {case.records}, .*, ([\d.]+)\n"
         arguments = ["--group", case.topic, "--timeout", 60_000]
         return float(self.run("ConsumerPerformance", server, case, arguments, summary)[1])
+
+    def use_each_partition(self, server, case):
+        """A consumer fetches first from the partitions that its group has never read. If all of them are empty, that
+        fetch waits for 500 ms, and the other partitions with it."""
+        few = case._replace(records=2 * case.partitions)
+        self.produce(server, few, "partitioner.class=org.apache.kafka.clients.producer.RoundRobinPartitioner")
+        self.consume(server, few)
 
     def latency(self, server, case):
         """One record is on its way at a time, so the rate is the inverse of the mean latency."""
@@ -150,6 +154,7 @@ def compare(tools, steps, servers, case, rounds, jvm_seconds):
     ours, theirs = servers
     for server in servers:
         tools.administer("create", server, case)
+        tools.use_each_partition(server, case)
 
     warm_at = time.monotonic() + jvm_seconds
     while time.monotonic() < warm_at:
@@ -170,12 +175,13 @@ def compare(tools, steps, servers, case, rounds, jvm_seconds):
 def cases(options, tools, nodes):
     """The cases with their steps. Those with many partitions come last, because a server may keep their memory."""
     for partitions, kind, size in itertools.product(sorted(options.partitions), options.only, options.bytes):
+        topic = f"{kind}-{partitions}-{size}"
         if kind == "rate":
             records = int(options.scale * 300e6 / (size + 100) / nodes)
-            yield Case(nodes, partitions, size, records), [tools.produce, tools.consume]
+            yield Case(nodes, partitions, size, records, topic), [tools.produce, tools.consume]
         else:
             records = max(10, int(options.scale * 2000 / nodes / (1 + partitions // 100)))
-            yield Case(nodes, partitions, size, records), [tools.latency]
+            yield Case(nodes, partitions, size, records, topic), [tools.latency]
 
 
 def main():

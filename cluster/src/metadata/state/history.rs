@@ -22,17 +22,14 @@ fn age(since: Timestamp, now: Timestamp) -> LeaderEpoch {
 }
 
 impl MetadataState {
-    /// Makes a new topic the target of a restore. Its epochs begin above those of the saved topic, because Kafka's
-    /// clients ignore metadata with a known id and a lower epoch.
-    pub(super) fn begin_as_restored(&mut self, mut topic: Topic, saved_id: TopicId) -> Result<(), CommandRejection> {
-        if self.image.has_kafka() {
-            let first = age(FIRST_CREATION, topic.created_at);
-            topic.partitions.iter_mut().for_each(|partition| partition.leader_epoch = first);
+    /// The leader epoch in which a new topic begins: above those of a deleted topic with its name, and of the saved
+    /// topic that it restores. Kafka's clients ignore metadata with a known id and a lower epoch.
+    pub(super) fn first_epoch(&self, topic: &Topic, is_restored: bool) -> LeaderEpoch {
+        let after_deleted = self.image.retired_names.first_epoch(&topic.name);
+        if is_restored && self.image.has_kafka() {
+            return after_deleted.max(age(FIRST_CREATION, topic.created_at));
         }
-
-        let id = topic.id;
-        self.put_topic(Arc::new(topic));
-        self.alter_history(id, &HistoryChange::BeginRestore { saved_id }).map(drop)
+        after_deleted
     }
 
     pub(super) fn alter_history(
@@ -70,7 +67,9 @@ impl MetadataState {
         let has_kafka = self.image.has_kafka();
         for topic in self.image_mut().topics.values_mut() {
             let is_restored = has_kafka && topic.history.kept_id.is_some();
-            let age = age(if is_restored { FIRST_CREATION } else { topic.created_at }, now);
+            let own_age = topic.history.first_epoch.get().saturating_add(age(topic.created_at, now).get());
+            let saved_age = if is_restored { age(FIRST_CREATION, now) } else { LeaderEpoch::ZERO };
+            let age = saved_age.max(LeaderEpoch::new(own_age.min(AGE_SECONDS_MAX)));
 
             for partition in &mut Arc::make_mut(topic).partitions {
                 // A recovery has announced the next epoch already.

@@ -19,6 +19,7 @@ use tidegate_types::{ClusterId, LeaderEpoch, NodeId, Timestamp, TopicId, TopicNa
 
 use super::command::{Command, CommandRejection, CommandResult};
 use super::election::Effect;
+use super::history::HistoryChange;
 use super::image::{ClusterSecret, Growth, MetadataImage, Node, PartitionState, Producer, Topic};
 use super::records::{self, ClusterRecord, ProducerRecord};
 use crate::security::AccountChange;
@@ -277,22 +278,23 @@ impl MetadataState {
 
     fn create_topic(
         &mut self,
-        topic: Topic,
+        mut topic: Topic,
         assignments: &[Vec<NodeId>],
         saved_id: Option<TopicId>,
         changes: &mut Changes,
     ) -> Result<(), CommandRejection> {
-        let partitions = self.new_partitions(assignments, &topic.config)?;
+        Arc::make_mut(&mut topic.history).first_epoch = self.first_epoch(&topic, saved_id.is_some());
+        topic.partitions = self.new_partitions(assignments, &topic)?;
         // The id is checked too, because a command that was sent twice must not create two topics.
         if self.image.topics.contains_key(&topic.name) || self.names.contains_key(&topic.id) {
             return Err(CommandRejection::TopicExists);
         }
 
-        changes.add(MetadataKey::Topic(topic.id));
-        let topic = Topic { partitions, ..topic };
-        match saved_id {
-            Some(saved_id) => self.begin_as_restored(topic, saved_id)?,
-            None => self.put_topic(Arc::new(topic)),
+        let id = topic.id;
+        changes.add(MetadataKey::Topic(id));
+        self.put_topic(Arc::new(topic));
+        if let Some(saved_id) = saved_id {
+            self.alter_history(id, &HistoryChange::BeginRestore { saved_id })?;
         }
         Ok(())
     }
@@ -311,7 +313,7 @@ impl MetadataState {
             if topic.partition_count() != partition_count {
                 return Err(CommandRejection::PartitionsChanged { actual: topic.partition_count() });
             }
-            topic.partitions.extend(self.new_partitions(added, &topic.config)?);
+            topic.partitions.extend(self.new_partitions(added, &topic)?);
             if let Some(now) = added_at {
                 topic.growth.note(partition_count, now, topic.config.key_window_ms);
             }
@@ -325,6 +327,10 @@ impl MetadataState {
         let image = self.image_mut();
         if let Some(topic) = image.topics.remove(&name) {
             Arc::make_mut(&mut image.public_ids).remove(&topic.public_id());
+            if image.has_kafka() {
+                let last_epoch = topic.partitions.iter().map(|partition| partition.leader_epoch).max();
+                Arc::make_mut(&mut image.retired_names).retire(name, last_epoch.unwrap_or_default());
+            }
         }
         changes.add(MetadataKey::Topic(id));
 
@@ -416,6 +422,7 @@ impl MetadataState {
         image.cluster_version = cluster.version;
         image.reassignments = cluster.reassignments.clone();
         image.deleted_topics = cluster.deleted_topics.clone();
+        image.retired_names = Arc::clone(&cluster.retired_names);
         image.group_configs = Arc::new(cluster.group_configs.clone());
         self.configure(cluster.config.clone());
     }

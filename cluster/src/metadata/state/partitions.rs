@@ -17,20 +17,19 @@ use crate::metadata::version;
 const ENDED_REASSIGNMENTS_MAX: usize = 100;
 
 impl MetadataState {
-    /// The state of new partitions with these replicas.
+    /// The state of a topic's new partitions with these replicas.
     pub(super) fn new_partitions(
         &self,
         assignments: &[Vec<NodeId>],
-        config: &TopicConfig,
+        topic: &Topic,
     ) -> Result<Vec<PartitionState>, CommandRejection> {
         if assignments.is_empty() {
             return Err(CommandRejection::BadAssignment);
         }
-        let rules = self.rules(config);
-        assignments
-            .iter()
-            .map(|replicas| self.check_replicas(replicas).map(|()| rules.new_partition(replicas)))
-            .collect()
+        let rules = self.rules(&topic.config);
+        let new =
+            |replicas| PartitionState { leader_epoch: topic.history.first_epoch, ..rules.new_partition(replicas) };
+        assignments.iter().map(|replicas| self.check_replicas(replicas).map(|()| new(replicas))).collect()
     }
 
     fn rules<'a>(&'a self, config: &'a TopicConfig) -> Rules<'a> {

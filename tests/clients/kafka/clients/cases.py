@@ -190,6 +190,18 @@ def compaction(client, api):
     client_reads(client, api, topic, expected)
 
 
+def same_name(client, api):
+    """An open consumer reads all of a topic that was deleted and created again, if it checks leader epochs."""
+    if not client.checks_epochs:
+        return NOT_OFFERED
+
+    topic = api.create(f"{client.name}.same-name")
+    client_reads(client, api, topic, http_writes(api, topic, samples("old")))
+    api.call("DELETE", f"topics/{topic}")
+    api.create(topic)
+    client_reads(client, api, topic, http_writes(api, topic, 2 * samples("new")))
+
+
 def restore(client, api, original):
     """On a cluster from a backup, the client reads the topics of earlier cases, and its group goes on."""
     for case in ["compaction", "write"]:

@@ -48,6 +48,7 @@ class Client:
     codecs: tuple = CODECS[1:]
     mechanisms: tuple = (PLAIN, SCRAM)
     has_groups: bool = True
+    checks_epochs: bool = False
     keys: str = "same"
     transactions: str = "shows aborted"
 
@@ -83,9 +84,11 @@ class Client:
 
 ALL = (PLAIN, SCRAM, BEARER)
 CLIENTS = [
-    Client("java", "java"),
-    Client("confluent-kafka", "python", mechanisms=ALL, keys="elsewhere", transactions="hides aborted"),
-    Client("kafka-python", "python"),
+    Client("java", "java", checks_epochs=True),
+    Client(
+        "confluent-kafka", "python", mechanisms=ALL, checks_epochs=True, keys="elsewhere", transactions="hides aborted"
+    ),
+    Client("kafka-python", "python", checks_epochs=True),
     Client("aiokafka", "python"),
     Client("franz-go", "go", mechanisms=ALL),
     Client("sarama", "go", mechanisms=(PLAIN, BEARER), keys="elsewhere"),

@@ -62,7 +62,7 @@ class Run:
     def records(self):
         with targets.start("three-nodes", SETTINGS, LOGS / "records") as target:
             api = Api(target)
-            for case in [cases.write, cases.read, cases.keys, cases.transactions, cases.compaction]:
+            for case in [cases.write, cases.read, cases.keys, cases.transactions, cases.compaction, cases.same_name]:
                 self.each(case, api)
 
             with targets.start("three-nodes", SETTINGS, LOGS / "restored") as new, tempfile.TemporaryDirectory() as to:

@@ -84,6 +84,26 @@ fn a_consumer_goes_on_after_a_restore() {
 
         assert_eq!(epoch_end(client, 4, seen), Ok((2, seen)));
         let (_, epoch) = list(client, 10, &listing(-1)).unwrap();
-        assert!(epoch > seen || !is_created_by_restore, "{epoch} after {seen}");
+        assert!(epoch > seen, "{epoch} after {seen}");
+    }
+}
+
+/// A consumer checks its position only when the epoch rises. Otherwise it would skip the first record.
+#[test]
+fn a_consumer_begins_anew_in_a_topic_with_an_old_name() {
+    let (node, mut client) = start(&[], &json!({}));
+    for _ in 0..2 {
+        produce(&mut client, 0, keyed(&["old"])).unwrap();
+        let (_, seen) = list(&mut client, 10, &listing(-1)).unwrap();
+
+        node.admin.must("DELETE", "/v1/topics/t", &Value::Null).unwrap();
+        node.admin.must("PUT", "/v1/topics/t", &json!({"partitions": 1})).unwrap();
+        assert_eq!(epoch_end(&mut client, 4, seen), Ok((0, seen)));
+        produce(&mut client, 0, keyed(&["a", "b"])).unwrap();
+
+        let mut request = fetching(&[(0, 1)]);
+        request.topics[0].partitions[0].current_leader_epoch = seen;
+        assert_eq!(fetched(&client.call(12, &request).unwrap()), [(0, Err(74))]);
+        assert_eq!(epoch_end(&mut client, 4, seen), Ok((0, seen)));
     }
 }

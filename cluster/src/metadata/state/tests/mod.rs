@@ -467,3 +467,25 @@ fn topics_are_found_by_their_public_id() {
         assert_eq!(found, [expected]);
     }
 }
+
+/// Partitions that are added later begin there too. Before version 8, older programs apply the same commands.
+#[test]
+fn a_name_never_uses_a_leader_epoch_again() {
+    for (version, expected) in [(7, [0, 0, 0]), (8, [42, 42, 0])] {
+        let cluster_id = ClusterId::new(Uuid::from_u128(1));
+        let state = after(&[
+            Command::InitCluster { cluster_id, secret: ClusterSecret::new([1; 32]), version },
+            register(1),
+            create(1, "t", &[&[1]]),
+            Command::RaiseLeaderEpochs { leader: node(1), above: LeaderEpoch::new(40) },
+            delete(1),
+        ]);
+        let mut state = MetadataState::from_snapshot(&MetadataState::snapshot_of(state.image())).unwrap();
+        for command in [create(2, "t", &[&[1]]), alter(2, 1, &[&[1]], &[], &[]), create(3, "u", &[&[1]])] {
+            let _ = state.apply(9, &command);
+        }
+
+        let partitions = state.image().topics.values().flat_map(|topic| &topic.partitions);
+        assert_eq!(Vec::from_iter(partitions.map(|partition| partition.leader_epoch.get())), expected);
+    }
+}
