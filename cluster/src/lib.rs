@@ -25,6 +25,7 @@ pub mod partition;
 mod passes;
 pub mod peer;
 pub mod pools;
+pub mod queues;
 pub mod rates;
 pub mod replica_manager;
 mod reports;

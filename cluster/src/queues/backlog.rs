@@ -1,0 +1,162 @@
+//! The records of a lane that no worker has had, in a few bytes each.
+//!
+//! A record is one to three numbers of seven bits in each byte, the lowest first:
+//!
+//! ```text
+//! zigzag(offset − previous offset) << 2 | has a source << 1 | has an expiry;  source;  expiry in ms
+//! ```
+//!
+//! A record has a source only if the previous record has another one. Before the first come source 0 and offset 0.
+
+use std::collections::VecDeque;
+
+use serde::{Deserialize, Serialize};
+use tidegate_types::{Offset, Timestamp};
+
+use super::terms::{Address, NEVER, SourceIndex};
+
+const HAS_EXPIRY: u64 = 1;
+const HAS_SOURCE: u64 = 2;
+
+/// A record in a backlog. Its offset is at most [`Offset::MAX`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Waiting {
+    pub(super) address: Address,
+    pub(super) expires: Timestamp,
+}
+
+/// Records in the order in which they were added.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(into = "Vec<u8>", try_from = "Vec<u8>")]
+pub(super) struct Backlog {
+    bytes: VecDeque<u8>,
+    /// The record before the first one.
+    previous: Address,
+    last: Address,
+    len: usize,
+    /// Whether a record may have another source than the first one, or a lower offset.
+    is_mixed: bool,
+}
+
+impl Backlog {
+    pub(super) fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    pub(super) fn memory(&self) -> usize {
+        self.bytes.capacity()
+    }
+
+    pub(super) fn push(&mut self, Waiting { address, expires }: Waiting) {
+        let gap = address.offset.to_i64() - self.last.offset.to_i64();
+        let zigzag = ((gap << 1) ^ (gap >> 63)).cast_unsigned();
+        let has_source = address.source != self.last.source;
+        let has_expiry = expires != NEVER;
+
+        self.put((zigzag << 2) | (HAS_SOURCE * u64::from(has_source)) | (HAS_EXPIRY * u64::from(has_expiry)));
+        if has_source {
+            self.put(address.source.place() as u64);
+        }
+        if has_expiry {
+            self.put(expires.millis().cast_unsigned());
+        }
+
+        self.is_mixed = !self.is_empty() && (self.is_mixed || has_source || gap < 0);
+        self.last = address;
+        self.len += 1;
+    }
+
+    pub(super) fn pop(&mut self) -> Option<Waiting> {
+        let mut rest = self.bytes.iter().copied();
+        let first = take(&mut rest, self.previous)?;
+        let used = self.bytes.len() - rest.len();
+
+        self.bytes.drain(..used);
+        if self.bytes.len() < self.bytes.capacity() / 4 {
+            self.bytes.shrink_to(2 * self.bytes.len());
+        }
+        self.previous = first.address;
+        self.len -= 1;
+        Some(first)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = Waiting> {
+        let mut rest = self.bytes.iter().copied();
+        let mut previous = self.previous;
+        std::iter::from_fn(move || take(&mut rest, previous).inspect(|record| previous = record.address))
+    }
+
+    /// Some addresses, among them the lowest of each source.
+    pub(super) fn lowest(&self) -> impl Iterator<Item = Address> {
+        self.iter().take(if self.is_mixed { self.len } else { 1 }).map(|record| record.address)
+    }
+
+    fn put(&mut self, mut number: u64) {
+        while number >= 0x80 {
+            self.bytes.push_back(number.to_le_bytes()[0] | 0x80);
+            number >>= 7;
+        }
+        self.bytes.push_back(number.to_le_bytes()[0]);
+    }
+}
+
+/// The record after `previous`; `None` if the bytes end or are invalid.
+fn take(bytes: &mut impl Iterator<Item = u8>, previous: Address) -> Option<Waiting> {
+    let head = take_number(bytes)?;
+    let zigzag = head >> 2;
+    let gap = (zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed();
+    let offset = Offset::from_i64(previous.offset.to_i64() + gap)?;
+
+    let source = match head & HAS_SOURCE {
+        0 => previous.source,
+        _ => SourceIndex(take_number(bytes)?.try_into().ok()?),
+    };
+    let expires = match head & HAS_EXPIRY {
+        0 => NEVER,
+        _ => Timestamp::from_millis(take_number(bytes)?.cast_signed()),
+    };
+    Some(Waiting { address: Address { source, offset }, expires })
+}
+
+fn take_number(bytes: &mut impl Iterator<Item = u8>) -> Option<u64> {
+    let mut number = 0;
+    for shift in (0..u64::BITS).step_by(7) {
+        let byte = bytes.next()?;
+        number |= u64::from(byte & 0x7f) << shift;
+        if byte < 0x80 {
+            return Some(number);
+        }
+    }
+    None
+}
+
+impl FromIterator<Waiting> for Backlog {
+    fn from_iter<I: IntoIterator<Item = Waiting>>(records: I) -> Self {
+        let mut backlog = Self::default();
+        records.into_iter().for_each(|record| backlog.push(record));
+        backlog
+    }
+}
+
+impl From<Backlog> for Vec<u8> {
+    fn from(backlog: Backlog) -> Self {
+        Backlog::from_iter(backlog.iter()).bytes.into()
+    }
+}
+
+impl TryFrom<Vec<u8>> for Backlog {
+    type Error = &'static str;
+
+    fn try_from(bytes: Vec<u8>) -> Result<Self, Self::Error> {
+        let mut rest = bytes.into_iter();
+        let mut backlog = Self::default();
+        while rest.len() > 0 {
+            backlog.push(take(&mut rest, backlog.last).ok_or("a backlog is damaged")?);
+        }
+        Ok(backlog)
+    }
+}

@@ -1,0 +1,50 @@
+//! The whole state as events, so that earlier ones can be deleted. A checkpoint needs no format of its own.
+
+use std::cmp::Reverse;
+
+use super::backlog::Backlog;
+use super::event::{Event, Events};
+use super::state::State;
+
+/// The records of one event, which take at most 25 bytes each.
+const EVENT_RECORDS: usize = 16;
+/// The events of one piece. With [`EVENT_RECORDS`] and the limits on texts, a piece stays below 1 MiB.
+const PIECE_EVENTS: usize = 2_000;
+
+impl State {
+    /// The pieces whose replay gives this state, from an empty one. Lanes may take their turns in another order.
+    ///
+    /// Without its last pieces, a checkpoint is a state with fewer records. The caller has to store where it ends.
+    pub fn checkpoint(&self) -> impl Iterator<Item = Events> {
+        let mut events = self.as_events();
+        std::iter::repeat_with(move || Events(events.by_ref().take(PIECE_EVENTS).collect()))
+            .take_while(|piece| !piece.is_empty())
+    }
+
+    fn as_events(&self) -> impl Iterator<Item = Event> {
+        let sources = self.sources().zip(&self.sources).flat_map(|((source, id), known)| {
+            let marks = known.marks.iter();
+            let marks = marks.map(move |(at, mark)| Event::Marked { source, offsets: at.clone(), mark: Some(*mark) });
+            let rest =
+                [Event::ReadIn { source, epoch: known.epoch }, Event::Unreported { source, loss: known.loss.clone() }];
+            [Event::SourceAdded(id)].into_iter().chain(marks).chain(rest)
+        });
+        let totals = self.totals.iter().map(|(end, count)| Event::Counted { end: *end, count: *count });
+        let leases = self.leases.iter().map(|(number, lease)| Event::Granted { number: *number, lease: lease.clone() });
+
+        let mut tried = Vec::from_iter(&self.tried);
+        tried.sort_unstable_by_key(|(_, tried)| tried.serial);
+        let tried = tried.into_iter().map(|(address, tried)| Event::Added { address: *address, tried: tried.clone() });
+
+        let backlogs = self.lanes.backlogs().flat_map(|(lane, backlog)| {
+            let mut rest = backlog.iter();
+            std::iter::repeat_with(move || Backlog::from_iter(rest.by_ref().take(EVENT_RECORDS)))
+                .take_while(|records| !records.is_empty())
+                .map(move |records| Event::Queued { lane, records })
+        });
+        let timers = self.timers.iter().map(|Reverse(timer)| Event::Delayed(*timer));
+        let numbers = Event::Numbered { next_lease: self.next_lease, next_serial: self.next_serial };
+
+        sources.chain(totals).chain(leases).chain(tried).chain(backlogs).chain(timers).chain([numbers])
+    }
+}

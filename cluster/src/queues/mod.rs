@@ -1,0 +1,42 @@
+//! The state of a queue. Records stay in their topics; a queue knows only which of them are still open.
+//!
+//! ```text
+//! unread ─scan─> timed ─due─> waiting ─its key is free─> ready ─receive─> leased ─ack─> (no state)
+//!                  ^─────────────── a failure: nack, or the lease has run out ───┤
+//!                            reject, or the last failure ─> dying ─dead letter written─> (no state)
+//! ```
+//!
+//! A [`Queue`] has no clock and does no I/O. Each decision changes its state by [`Events`] alone, and a replay of these
+//! events gives the same state. `docs/decisions/queues.md` has the reasons.
+//!
+//! | file | subject |
+//! |---|---|
+//! | `scan`, `receive`, `settle` | the decisions: what enters, what a worker gets, and what its answer does |
+//! | `queue` | what they share: time, rules, limits, and the events of a step |
+//! | `checkpoint`, `state`, `event` | the state as events; applying an event; the stored format |
+//! | `lanes`, `backlog` | which record is next; waiting records in a few bytes each |
+//! | `terms`, `rules` | addresses, stages and counts; what an owner chooses |
+
+mod backlog;
+mod checkpoint;
+mod event;
+mod lanes;
+mod queue;
+mod receive;
+mod rules;
+mod scan;
+mod settle;
+mod state;
+mod terms;
+
+pub use self::event::{Events, InvalidEvent};
+pub use self::queue::{Limit, Now, Queue};
+pub use self::receive::{Delivery, Grant, Receive};
+pub use self::rules::{Backoff, OnExpiry, Order, QueueLimits, QueueRules};
+pub use self::scan::{DeadLetterChoice, Refusal, Scan, ScannedRecord};
+pub use self::settle::{DeadLetter, Outcome, Receipt, Verdict};
+pub use self::state::State;
+pub use self::terms::{Address, Counts, DeadReason, End, Loss, Priority, SourceId, SourceIndex, Totals};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,206 @@
+//! Which records a worker gets.
+
+use tidegate_types::Timestamp;
+
+use super::event::Event;
+use super::queue::{ENDS_MAX, Queue, shortened};
+use super::rules::OnExpiry;
+use super::settle::Receipt;
+use super::terms::{Address, DeadReason, End, LaneId, Lease, SourceIndex, Stage, Tried};
+
+/// After so many leases have run out, a record is delivered alone. If it kills its workers, it takes no other record
+/// to the dead letters.
+const TIMEOUTS_IN_COMPANY: u32 = 2;
+/// The timers that join their lanes between two looks at the memory.
+const TIMERS_AT_ONCE: usize = 256;
+
+/// A worker's request.
+#[derive(Debug, Clone, Copy)]
+pub struct Receive<'a> {
+    /// The worker's name.
+    pub holder: &'a str,
+    /// The hash of the caller and its `Idempotency-Key`.
+    pub request: Option<u128>,
+    /// The most records.
+    pub max_records: usize,
+    /// The most records of one key.
+    pub per_key: usize,
+    /// The length of the lease.
+    pub lease_ms: u32,
+}
+
+/// A record that a worker has got.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Delivery {
+    /// What the worker answers with.
+    pub receipt: Receipt,
+    /// One more than the record's failures.
+    pub number: u32,
+}
+
+/// The records of one lease. Those of a key are in their order.
+pub type Grant = Vec<Delivery>;
+
+/// What one lane gives.
+#[derive(Debug, Default)]
+struct Pick {
+    tried: Vec<Address>,
+    untried: Vec<Address>,
+    /// Whether the lease takes no further record.
+    is_last: bool,
+}
+
+impl Queue {
+    /// Leases ready records of the sources that `may_use` allows. A repeated request gets the records that are still
+    /// under its lease, which then runs its full length again.
+    pub fn receive(&mut self, request: Receive<'_>, may_use: impl Fn(SourceIndex) -> bool) -> Grant {
+        if let Some(&number) = request.request.and_then(|request| self.state.lease_of_request.get(&request)) {
+            let grant = self.grant(number);
+            grant.iter().for_each(|delivery| self.renew(delivery.receipt.address));
+            return grant;
+        }
+        if self.rules.is_paused {
+            return Grant::new();
+        }
+        self.wake();
+
+        let number = self.state.next_lease;
+        let mut room = request.max_records.min(self.lease_room());
+        let mut passed = None;
+        while let Some((turn, lane)) = self.state.lanes.next_turn(passed).filter(|_| room > 0) {
+            passed = Some(turn);
+            self.expire_front(lane);
+
+            let is_first = number == self.state.next_lease;
+            let most = if lane.is_key() { room.min(self.per_key(request)) } else { room };
+            let Pick { tried, untried, is_last } = self.pick(lane, most, is_first, &may_use);
+            if !untried.is_empty() {
+                self.emit(Event::Taken { lane, count: untried.len() });
+            }
+
+            let records = [tried, untried].concat();
+            room = if is_last { 0 } else { room - records.len() };
+            if records.is_empty() {
+                continue;
+            }
+            if is_first {
+                let lease = Lease { holder: shortened(request.holder), request: request.request };
+                self.emit(Event::Granted { number, lease });
+            }
+            self.emit(Event::Leased { number, length_ms: request.lease_ms, records });
+        }
+        self.grant(number)
+    }
+
+    /// Makes records ready whose due time or backoff has come, the earliest first.
+    pub fn wake(&mut self) {
+        let wall = self.now.wall;
+        let failed = self.state.by_due_time.range(..=(wall, u64::MAX)).take(ENDS_MAX);
+        for address in Vec::from_iter(failed.map(|(_, address)| *address)) {
+            self.emit(Event::Moved { address, stage: Stage::Ready });
+        }
+
+        for _ in 0..ENDS_MAX / TIMERS_AT_ONCE {
+            if self.state.first_timer().is_none_or(|timer| timer.due > wall) || !self.may_end_timers() {
+                return;
+            }
+            self.emit(Event::Due { at: wall, most: TIMERS_AT_ONCE });
+        }
+    }
+
+    /// Ends the expired records that are next in their lanes. A queue without workers drains this way.
+    pub fn expire_records(&mut self) {
+        let mut passed = None;
+        while let Some((turn, lane)) = self.state.lanes.next_turn(passed) {
+            passed = Some(turn);
+            self.expire_front(lane);
+        }
+    }
+
+    /// A key that gets stuck keeps all its tried records, so these may take only half of the room.
+    fn per_key(&self, request: Receive<'_>) -> usize {
+        if self.tried_room() > self.limits.tried / 2 { request.per_key } else { 1 }
+    }
+
+    fn grant(&self, lease: u64) -> Grant {
+        let delivery = |address| Delivery {
+            receipt: Receipt { address, lease },
+            number: self.state.tried[&address].failures.saturating_add(1),
+        };
+        self.state.leased(lease).map(delivery).collect()
+    }
+
+    /// Up to `most` records from the front of a lane. No record is passed over.
+    fn pick(&self, lane: LaneId, most: usize, is_first: bool, may_use: impl Fn(SourceIndex) -> bool) -> Pick {
+        let is_usable = |address: Address, expires| may_use(address.source) && !self.has_expired(expires);
+        let mut pick = Pick::default();
+
+        for held in self.state.lanes.held(lane, 0) {
+            let tried = &self.state.tried[&held.address];
+            if pick.tried.len() == most || !held.is_ready || !is_usable(held.address, tried.expires) {
+                return pick;
+            }
+            if self.goes_alone(tried) {
+                let is_alone = is_first && pick.tried.is_empty();
+                pick.tried.extend(is_alone.then_some(held.address));
+                return Pick { is_last: true, ..pick };
+            }
+            pick.tried.push(held.address);
+        }
+
+        let backlog = self.state.lanes.backlog(lane).take(self.tried_room().min(most - pick.tried.len()));
+        let usable = backlog.take_while(|record| is_usable(record.address, record.expires));
+        Pick { untried: usable.map(|record| record.address).collect(), ..pick }
+    }
+
+    fn goes_alone(&self, tried: &Tried) -> bool {
+        let is_last_chance = self.rules.max_deliveries.is_some_and(|most| tried.failures >= most.saturating_sub(1));
+        tried.timeouts >= if is_last_chance { 1 } else { TIMEOUTS_IN_COMPANY }
+    }
+
+    fn has_expired(&self, expires: Timestamp) -> bool {
+        expires <= self.now.wall
+    }
+
+    /// Ends the expired records at the front of a lane.
+    fn expire_front(&mut self, lane: LaneId) {
+        loop {
+            let first = self.state.lanes.held(lane, 0).next();
+            match first {
+                Some(held) if held.is_ready && self.has_expired(self.state.tried[&held.address].expires) => {
+                    self.expire(held.address);
+                }
+                None if self.expire_untried(lane) => {}
+                _ => return,
+            }
+        }
+    }
+
+    /// Returns whether the backlog has become shorter.
+    fn expire_untried(&mut self, lane: LaneId) -> bool {
+        let mut expired = self.state.lanes.backlog(lane).take_while(|record| self.has_expired(record.expires));
+        let Some(first) = expired.next() else { return false };
+
+        if self.rules.on_expiry == OnExpiry::Count {
+            let count = 1 + expired.count();
+            self.emit(Event::Dropped { lane, count });
+            self.count(End::Expired, count as u64);
+            return true;
+        }
+
+        drop(expired);
+        let has_room = self.tried_room() > 0;
+        if has_room {
+            self.emit(Event::Taken { lane, count: 1 });
+            self.expire(first.address);
+        }
+        has_room
+    }
+
+    fn expire(&mut self, address: Address) {
+        self.emit(match self.rules.on_expiry {
+            OnExpiry::Count => Event::Finished { address, end: End::Expired },
+            OnExpiry::DeadLetter => Event::Moved { address, stage: Stage::Dying { reason: DeadReason::Expired } },
+        });
+    }
+}

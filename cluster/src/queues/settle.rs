@@ -1,0 +1,221 @@
+//! What a worker's answer does, and how a record ends.
+//!
+//! | the record is | ack | each other verdict |
+//! |---|---|---|
+//! | under this lease | `Ok` | `Ok` |
+//! | past this lease, not leased again, not dying | `Ok` | `LeaseOver` |
+//! | under or past a later lease, or dying | `LeaseLost` | `LeaseLost` |
+//! | finished | `Finished` | `Finished` |
+//!
+//! Only `Ok` changes something, so each verdict can be repeated.
+
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::ops::Range;
+
+use tidegate_types::{Offset, Timestamp};
+
+use super::event::Event;
+use super::queue::{ENDS_MAX, Queue, shortened};
+use super::terms::{Address, DeadReason, End, Loss, SourceIndex, Stage};
+
+/// Names one delivery of a record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Receipt {
+    /// The record.
+    pub address: Address,
+    /// The number of the lease. A queue never uses one again.
+    pub lease: u64,
+}
+
+/// What becomes of a delivered record. A record that goes back takes the later records of its key with it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Verdict<'a> {
+    /// It is done.
+    Ack,
+    /// It has failed.
+    Nack {
+        /// Replaces the backoff.
+        delay_ms: Option<u64>,
+        /// The reason.
+        error: Option<&'a str>,
+    },
+    /// It becomes a dead letter at once.
+    Reject {
+        /// The reason.
+        error: Option<&'a str>,
+    },
+    /// Its lease runs from now on.
+    Extend {
+        /// The new length.
+        lease_ms: u32,
+    },
+    /// It goes back without a failure.
+    Release,
+    /// The node that reads it has found it removed by compaction.
+    Compacted,
+    /// That node has found it deleted.
+    Lost,
+}
+
+/// The result of a verdict.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Outcome {
+    /// It has taken effect.
+    Ok,
+    /// The lease has ended.
+    LeaseOver,
+    /// Another worker has got the record, or it becomes a dead letter.
+    LeaseLost,
+    /// The record has ended.
+    Finished,
+    /// An earlier record of its key is still open.
+    OutOfOrder,
+}
+
+/// A record that has to be copied to the dead-letter topic.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DeadLetter {
+    /// The record.
+    pub address: Address,
+    /// Identifies the copy, also after a failover. The address does not: after a seek, a record can die again.
+    pub serial: u64,
+    /// Why it dies.
+    pub reason: DeadReason,
+    /// How often it has failed.
+    pub failures: u32,
+    /// What a worker has said last.
+    pub error: Option<Box<str>>,
+}
+
+impl Queue {
+    /// Takes a verdict. The records of a key are settled in their order.
+    pub fn settle(&mut self, Receipt { address, lease }: Receipt, verdict: Verdict<'_>) -> Outcome {
+        let Some(tried) = self.state.tried.get(&address) else { return Outcome::Finished };
+        if tried.lease != Some(lease) || matches!(tried.stage, Stage::Dying { .. }) {
+            return Outcome::LeaseLost;
+        }
+        if verdict != Verdict::Ack && !matches!(tried.stage, Stage::Leased { .. }) {
+            return Outcome::LeaseOver;
+        }
+        if matches!(verdict, Verdict::Ack | Verdict::Nack { .. } | Verdict::Reject { .. }) && !self.is_next(address) {
+            return Outcome::OutOfOrder;
+        }
+
+        match verdict {
+            Verdict::Ack => self.finish(address, End::Acknowledged),
+            Verdict::Nack { delay_ms, error } => {
+                self.emit(Event::Failed { address, is_timeout: false, error: error.map(shortened) });
+                self.retry(address, delay_ms);
+            }
+            Verdict::Reject { error } => {
+                self.emit(Event::Failed { address, is_timeout: false, error: error.map(shortened) });
+                self.take_back(address, Stage::Dying { reason: DeadReason::Rejected });
+            }
+            Verdict::Extend { lease_ms } => {
+                self.emit(Event::Moved { address, stage: Stage::Leased { length_ms: lease_ms } });
+            }
+            Verdict::Release => self.take_back(address, Stage::Ready),
+            Verdict::Compacted => self.finish(address, End::Compacted),
+            Verdict::Lost => self.finish(address, End::Lost),
+        }
+        Outcome::Ok
+    }
+
+    /// Ends leases that have run out. Only the first record of a key gets a failure.
+    pub fn end_leases(&mut self) {
+        for _ in 0..ENDS_MAX {
+            let Some(deadline) = self.deadlines.first().filter(|first| first.at <= self.now.instant) else { return };
+            let address = deadline.address;
+            if self.is_next(address) {
+                self.emit(Event::Failed { address, is_timeout: true, error: None });
+                self.retry(address, None);
+            } else {
+                self.take_back(address, Stage::Ready);
+            }
+        }
+    }
+
+    /// The records that wait for their copies. Each blocks its key until [`Queue::bury`], unless its header is invalid.
+    /// A copy may begin only when the events so far are stored: otherwise another record can get its serial.
+    pub fn dead_letters(&self) -> impl Iterator<Item = DeadLetter> {
+        self.state.dying.iter().filter_map(|(&serial, &address)| {
+            let tried = &self.state.tried[&address];
+            let Stage::Dying { reason } = tried.stage else { return None };
+            Some(DeadLetter { address, serial, reason, failures: tried.failures, error: tried.error.clone() })
+        })
+    }
+
+    /// Ends a dying record: its copy is acknowledged, or its log no longer has it. The call can be repeated.
+    pub fn bury(&mut self, serial: u64, end: End) {
+        if let Some(&address) = self.state.dying.get(&serial) {
+            self.finish(address, end);
+        }
+    }
+
+    /// The losses that need a dead letter.
+    pub fn losses(&self) -> impl Iterator<Item = (SourceIndex, &Loss)> {
+        let sources = self.state.sources().zip(&self.state.sources);
+        sources.map(|((index, _), source)| (index, &source.loss)).filter(|(_, loss)| !loss.numbers.is_empty())
+    }
+
+    /// Notes that a dead letter has reported a loss. More may have been lost meanwhile. The call can be repeated.
+    pub fn loss_reported(&mut self, source: SourceIndex, reported: &Loss) {
+        let Some(Loss { offsets, numbers }) = self.state.sources.get(source.place()).map(|it| it.loss.clone()) else {
+            return;
+        };
+        if numbers.start < reported.numbers.end {
+            let numbers = reported.numbers.end.min(numbers.end)..numbers.end;
+            self.emit(Event::Unreported { source, loss: Loss { offsets, numbers } });
+        }
+    }
+
+    pub(super) fn finish(&mut self, address: Address, end: End) {
+        self.emit(Event::Finished { address, end });
+        if end == End::Lost {
+            self.note_loss(address.source, address.offset..address.offset.next(), 1);
+        }
+    }
+
+    pub(super) fn note_loss(&mut self, source: SourceIndex, offsets: Range<Offset>, count: u64) {
+        if count == 0 {
+            return;
+        }
+        let earlier = &self.state.sources[source.place()].loss;
+        let numbers = earlier.numbers.start..earlier.numbers.end.saturating_add(count);
+        let both = offsets.start.min(earlier.offsets.start)..offsets.end.max(earlier.offsets.end);
+        let offsets = if earlier.numbers.is_empty() { offsets } else { both };
+        self.emit(Event::Unreported { source, loss: Loss { offsets, numbers } });
+    }
+
+    /// Whether no earlier record of its key is open.
+    fn is_next(&self, address: Address) -> bool {
+        let lane = self.state.tried[&address].lane;
+        !lane.is_key() || self.state.lanes.held(lane, 0).next().is_some_and(|first| first.address == address)
+    }
+
+    /// Decides what follows a failure.
+    fn retry(&mut self, address: Address, delay_ms: Option<u64>) {
+        let tried = &self.state.tried[&address];
+        if self.rules.max_deliveries.is_some_and(|most| tried.failures >= most) {
+            return self.take_back(address, Stage::Dying { reason: DeadReason::Failures });
+        }
+
+        let mut chance = DefaultHasher::new();
+        (self.seed, tried.serial, tried.failures).hash(&mut chance);
+        let delay_ms = delay_ms.unwrap_or_else(|| self.rules.backoff.delay_ms(tried.failures, chance.finish()));
+        let due = Timestamp::from_millis(self.now.wall.millis().saturating_add_unsigned(delay_ms));
+        self.take_back(address, if delay_ms == 0 { Stage::Ready } else { Stage::Timed { due } });
+    }
+
+    /// Ends the lease of a record, and those of the later records of its key.
+    fn take_back(&mut self, address: Address, stage: Stage) {
+        let tried = &self.state.tried[&address];
+        if tried.lane.is_key() {
+            let later = self.state.lanes.held(tried.lane, tried.serial + 1).take_while(|held| !held.is_ready);
+            for held in Vec::from_iter(later) {
+                self.emit(Event::Moved { address: held.address, stage: Stage::Ready });
+            }
+        }
+        self.emit(Event::Moved { address, stage });
+    }
+}

@@ -1,0 +1,299 @@
+//! What a queue knows. Only [`State::apply`] changes it.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap, HashMap};
+use std::ops::Range;
+
+use rangemap::RangeMap;
+use tidegate_types::{LeaderEpoch, Offset, Timestamp};
+
+use super::backlog::Waiting;
+use super::event::{Event, Events, InvalidEvent};
+use super::lanes::{Held, Lanes};
+use super::terms::{
+    Address, Counts, End, LaneId, Lease, Loss, Mark, SourceId, SourceIndex, Stage, Timer, Totals, Tried,
+};
+
+#[derive(Debug)]
+pub(super) struct Source {
+    pub(super) id: SourceId,
+    pub(super) marks: RangeMap<Offset, Mark>,
+    pub(super) epoch: LeaderEpoch,
+    pub(super) loss: Loss,
+}
+
+/// The open records of a queue. A record that was read and has no entry is finished, so an acknowledgement takes no
+/// room.
+#[derive(Debug, Default)]
+pub struct State {
+    pub(super) sources: Vec<Source>,
+    pub(super) lanes: Lanes,
+    pub(super) timers: BinaryHeap<Reverse<Timer>>,
+    pub(super) tried: BTreeMap<Address, Tried>,
+    /// Those that still have a record.
+    pub(super) leases: BTreeMap<u64, Lease>,
+    pub(super) next_lease: u64,
+    pub(super) next_serial: u64,
+    pub(super) totals: Totals,
+
+    // The rest follows from the fields above. The last part of each key is a serial.
+    pub(super) by_lease: BTreeMap<(u64, u64), Address>,
+    pub(super) by_due_time: BTreeMap<(Timestamp, u64), Address>,
+    pub(super) dying: BTreeMap<u64, Address>,
+    pub(super) lease_of_request: HashMap<u128, u64>,
+}
+
+impl State {
+    /// Applies stored events.
+    ///
+    /// # Errors
+    /// [`InvalidEvent::Unfit`].
+    pub fn replay(&mut self, Events(events): &Events) -> Result<(), InvalidEvent> {
+        events.iter().try_for_each(|event| self.apply(event))?;
+        require(self.next_lease.max(self.next_serial) < u64::MAX / 2, "the numbers would run out")
+    }
+
+    /// The open records.
+    pub fn counts(&self) -> Counts {
+        let leased = self.by_lease.len();
+        let dying = self.dying.len();
+        let ready = self.lanes.ready();
+        let in_lanes = self.lanes.untried() + self.tried.len() - leased - dying - self.by_due_time.len();
+        Counts { ready, waiting: in_lanes - ready, timed: self.timers.len() + self.by_due_time.len(), leased, dying }
+    }
+
+    /// The records that have ended.
+    pub fn totals(&self) -> &Totals {
+        &self.totals
+    }
+
+    /// The sources, in the order in which they were added.
+    pub fn sources(&self) -> impl Iterator<Item = (SourceIndex, SourceId)> {
+        (0..).map(SourceIndex).zip(self.sources.iter().map(|source| source.id))
+    }
+
+    /// The first offset of each source that retention has to keep. The time grows with the number of lanes and timers.
+    pub fn lowest_needed(&self) -> BTreeMap<SourceIndex, Offset> {
+        lowest_of_each(self.untried().chain(self.tried.keys().copied()))
+    }
+
+    /// Some records that no worker has had, among them the lowest of each source.
+    pub(super) fn untried(&self) -> impl Iterator<Item = Address> {
+        let unread =
+            self.sources().filter_map(|(source, _)| Some(Address { source, offset: self.unread(source)?.start }));
+        let waiting = self.lanes.backlogs().flat_map(|(_, backlog)| backlog.lowest());
+        let delayed = self.timers.iter().map(|Reverse(timer)| timer.address());
+        unread.chain(waiting).chain(delayed)
+    }
+
+    /// The first unread offsets of a source.
+    pub fn unread(&self, source: SourceIndex) -> Option<Range<Offset>> {
+        let mut marks = self.sources.get(source.place())?.marks.iter();
+        marks.find(|(_, mark)| **mark == Mark::Unread).map(|(offsets, _)| offsets.clone())
+    }
+
+    /// The memory of the records that no worker has had.
+    pub(super) fn waiting_bytes(&self) -> usize {
+        self.lanes.memory() + self.timers.len() * size_of::<Timer>()
+    }
+
+    pub(super) fn first_timer(&self) -> Option<Timer> {
+        self.timers.peek().map(|Reverse(timer)| *timer)
+    }
+
+    /// The records that are under a lease, in the order of their lanes.
+    pub(super) fn leased(&self, number: u64) -> impl Iterator<Item = Address> {
+        self.by_lease.range((number, 0)..=(number, u64::MAX)).map(|(_, address)| *address)
+    }
+
+    pub(super) fn apply(&mut self, event: &Event) -> Result<(), InvalidEvent> {
+        match event {
+            Event::SourceAdded(id) => {
+                self.sources.push(Source {
+                    id: *id,
+                    marks: RangeMap::new(),
+                    epoch: LeaderEpoch::ZERO,
+                    loss: Loss::default(),
+                });
+            }
+            Event::Marked { source, offsets, mark } => {
+                require(!offsets.is_empty() && offsets.end <= Offset::MAX, "a range is invalid")?;
+                let marks = &mut self.source(*source)?.marks;
+                match mark {
+                    Some(mark) => marks.insert(offsets.clone(), *mark),
+                    None => marks.remove(offsets.clone()),
+                }
+            }
+            Event::ReadIn { source, epoch } => self.source(*source)?.epoch = *epoch,
+            Event::Queued { lane, records } => {
+                records.iter().try_for_each(|record| self.check(record.address))?;
+                self.lanes.push(*lane, records.iter());
+            }
+            Event::Delayed(timer) => {
+                self.check(timer.address())?;
+                self.timers.push(Reverse(*timer));
+            }
+            Event::Due { at, most } => self.end_timers(*at, *most),
+            Event::Taken { lane, count } => self.take(*lane, *count)?,
+            Event::Dropped { lane, count } => require(self.lanes.pop(*lane, *count, drop), TOO_SHORT)?,
+            Event::Removed { source, offsets } => {
+                self.lanes.remove(*source, offsets);
+                self.timers.retain(|Reverse(timer)| timer.source != *source || !offsets.contains(&timer.offset));
+                self.timers.shrink_to_fit();
+            }
+            Event::Added { address, tried } => self.add(*address, tried.clone())?,
+            Event::Granted { number, lease } => {
+                require(self.leases.insert(*number, lease.clone()).is_none(), "a lease begins twice")?;
+                self.lease_of_request.extend(lease.request.map(|request| (request, *number)));
+                self.next_lease = self.next_lease.max(number.saturating_add(1));
+            }
+            Event::Leased { number, length_ms, records } => {
+                for address in records {
+                    self.move_to(*address, Stage::Leased { length_ms: *length_ms }, Some(*number))?;
+                }
+            }
+            Event::Moved { address, stage } => self.move_to(*address, *stage, None)?,
+            Event::Failed { address, is_timeout, error } => {
+                let tried = self.tried.get_mut(address).ok_or(NOT_TRIED)?;
+                tried.failures = tried.failures.saturating_add(1);
+                tried.timeouts = tried.timeouts.saturating_add(u32::from(*is_timeout));
+                tried.error = error.clone().or(tried.error.take());
+            }
+            Event::Finished { address, end } => {
+                let tried = self.tried.remove(address).ok_or(NOT_TRIED)?;
+                self.lanes.hold(tried.lane, tried.serial, None);
+                self.unindex(Place::of(&tried));
+                self.drop_if_unused(tried.lease);
+                self.count(*end, 1);
+            }
+            Event::Counted { end, count } => self.count(*end, *count),
+            Event::Unreported { source, loss } => self.source(*source)?.loss.clone_from(loss),
+            Event::Numbered { next_lease, next_serial } => {
+                self.next_lease = self.next_lease.max(*next_lease);
+                self.next_serial = self.next_serial.max(*next_serial);
+            }
+        }
+        Ok(())
+    }
+
+    fn source(&mut self, source: SourceIndex) -> Result<&mut Source, InvalidEvent> {
+        self.sources.get_mut(source.place()).ok_or(InvalidEvent::Unfit("a source is unknown"))
+    }
+
+    fn check(&mut self, address: Address) -> Result<(), InvalidEvent> {
+        self.source(address.source)?;
+        require(address.offset < Offset::MAX, "an offset is invalid")
+    }
+
+    fn count(&mut self, end: End, count: u64) {
+        let total = self.totals.entry(end).or_default();
+        *total = total.saturating_add(count);
+    }
+
+    fn end_timers(&mut self, at: Timestamp, most: usize) {
+        for _ in 0..most {
+            let Some(timer) = self.first_timer().filter(|timer| timer.due <= at) else { break };
+            self.timers.pop();
+            self.lanes.push(timer.lane(), [Waiting { address: timer.address(), expires: timer.expires }]);
+        }
+        if self.timers.len() < self.timers.capacity() / 4 {
+            self.timers.shrink_to(2 * self.timers.len());
+        }
+    }
+
+    fn take(&mut self, lane: LaneId, count: usize) -> Result<(), InvalidEvent> {
+        let mut records = Vec::new();
+        require(self.lanes.pop(lane, count, |record| records.push(record)), TOO_SHORT)?;
+
+        for Waiting { address, expires } in records {
+            // A replay cannot afford to look for a record in all backlogs, so wrong events may have queued it twice.
+            if !self.tried.contains_key(&address) {
+                self.add(address, Tried::new(self.next_serial, lane, expires))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Serials only rise, so a checkpoint adds its records in their order.
+    fn add(&mut self, address: Address, tried: Tried) -> Result<(), InvalidEvent> {
+        self.check(address)?;
+        require((self.next_serial..u64::MAX).contains(&tried.serial), "a serial is used twice")?;
+        self.next_serial = tried.serial + 1;
+
+        self.index(address, Place::of(&tried))?;
+        require(self.tried.insert(address, tried).is_none(), "a record is tried twice")
+    }
+
+    fn move_to(&mut self, address: Address, stage: Stage, lease: Option<u64>) -> Result<(), InvalidEvent> {
+        let tried = self.tried.get_mut(&address).ok_or(NOT_TRIED)?;
+        let before = Place::of(tried);
+        tried.stage = stage;
+        tried.lease = lease.or(tried.lease);
+        let after = Place::of(tried);
+
+        self.unindex(before);
+        self.index(address, after)?;
+        self.drop_if_unused(before.lease);
+        Ok(())
+    }
+
+    fn index(&mut self, address: Address, Place { lane, serial, stage, lease }: Place) -> Result<(), InvalidEvent> {
+        self.lanes.hold(lane, serial, Some(Held { address, is_ready: stage == Stage::Ready }));
+        match stage {
+            Stage::Ready => None,
+            Stage::Leased { .. } => {
+                let number = lease.filter(|number| self.leases.contains_key(number));
+                self.by_lease.insert((number.ok_or(InvalidEvent::Unfit("a lease is unknown"))?, serial), address)
+            }
+            Stage::Timed { due } => self.by_due_time.insert((due, serial), address),
+            Stage::Dying { .. } => self.dying.insert(serial, address),
+        };
+        Ok(())
+    }
+
+    fn unindex(&mut self, Place { serial, stage, lease, .. }: Place) {
+        match stage {
+            Stage::Ready => None,
+            Stage::Leased { .. } => lease.and_then(|number| self.by_lease.remove(&(number, serial))),
+            Stage::Timed { due } => self.by_due_time.remove(&(due, serial)),
+            Stage::Dying { .. } => self.dying.remove(&serial),
+        };
+    }
+
+    fn drop_if_unused(&mut self, lease: Option<u64>) {
+        let unused = lease.filter(|number| self.leased(*number).next().is_none());
+        if let Some(request) = unused.and_then(|number| self.leases.remove(&number)?.request) {
+            self.lease_of_request.remove(&request);
+        }
+    }
+}
+
+/// The fields of a tried record by which it is found.
+#[derive(Clone, Copy)]
+struct Place {
+    lane: LaneId,
+    serial: u64,
+    stage: Stage,
+    lease: Option<u64>,
+}
+
+impl Place {
+    fn of(&Tried { lane, serial, stage, lease, .. }: &Tried) -> Self {
+        Self { lane, serial, stage, lease }
+    }
+}
+
+pub(super) fn lowest_of_each(addresses: impl Iterator<Item = Address>) -> BTreeMap<SourceIndex, Offset> {
+    let mut lowest = BTreeMap::new();
+    for Address { source, offset } in addresses {
+        lowest.entry(source).and_modify(|known: &mut Offset| *known = offset.min(*known)).or_insert(offset);
+    }
+    lowest
+}
+
+const TOO_SHORT: &str = "a backlog is too short";
+const NOT_TRIED: InvalidEvent = InvalidEvent::Unfit("a record is not among the tried ones");
+
+fn require(is_true: bool, otherwise: &'static str) -> Result<(), InvalidEvent> {
+    if is_true { Ok(()) } else { Err(InvalidEvent::Unfit(otherwise)) }
+}

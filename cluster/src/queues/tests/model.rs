@@ -1,0 +1,288 @@
+//! A plain map of the open records. It says which answers of a queue are allowed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::*;
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) enum Phase {
+    /// It can be delivered from `earliest` on, and has to be from `latest` on.
+    Idle {
+        earliest: Timestamp,
+        latest: Timestamp,
+    },
+    Leased {
+        length: Duration,
+        until: Instant,
+    },
+    Dying,
+}
+
+const READY: Phase = Phase::Idle { earliest: Timestamp::from_millis(0), latest: Timestamp::from_millis(0) };
+
+#[derive(Debug, Clone)]
+pub(super) struct Open {
+    record: ScannedRecord,
+    /// Its key, if that orders it.
+    key: Option<NonZeroU64>,
+    was_delayed: bool,
+    pub(super) phase: Phase,
+    /// The place of its first delivery among all.
+    pub(super) turn: Option<usize>,
+    lease: Option<u64>,
+    failures: u32,
+    timeouts: u32,
+}
+
+pub(super) struct Model {
+    pub(super) rules: QueueRules,
+    pub(super) now: Now,
+    /// The wall clock may have been set back since.
+    pub(super) latest_wall: Timestamp,
+    pub(super) open: BTreeMap<Address, Open>,
+    pub(super) totals: Totals,
+    leases: BTreeSet<u64>,
+    turns: usize,
+}
+
+impl Model {
+    pub(super) fn new(rules: QueueRules, now: Now) -> Self {
+        let latest_wall = now.wall;
+        Self {
+            rules,
+            now,
+            latest_wall,
+            open: BTreeMap::new(),
+            totals: Totals::new(),
+            leases: BTreeSet::new(),
+            turns: 0,
+        }
+    }
+
+    pub(super) fn admit(&mut self, source: SourceIndex, mut record: ScannedRecord) {
+        if source == DEAD_LETTERS {
+            record = ScannedRecord { due: None, expires: None, has_invalid_header: false, ..record };
+        }
+        let due = record.due.filter(|due| *due > self.now.wall);
+        let phase = due.map_or(READY, |due| Phase::Idle { earliest: due, latest: due });
+        let open = Open {
+            record,
+            key: record.key.filter(|_| self.rules.order == Order::Key && !record.has_invalid_header),
+            was_delayed: due.is_some(),
+            phase: if record.has_invalid_header { Phase::Dying } else { phase },
+            turn: None,
+            lease: None,
+            failures: 0,
+            timeouts: 0,
+        };
+        assert!(self.open.insert(Address { source, offset: record.offset }, open).is_none(), "scanned twice");
+    }
+
+    pub(super) fn end(&mut self, address: Address, end: End) {
+        self.open.remove(&address).unwrap();
+        self.count(end, 1);
+    }
+
+    pub(super) fn end_all(&mut self, end: End, is_meant: impl Fn(Address, &Open) -> bool) {
+        let meant = self.open.iter().filter(|(address, open)| is_meant(**address, open));
+        Vec::from_iter(meant.map(|(address, _)| *address)).into_iter().for_each(|address| self.end(address, end));
+    }
+
+    pub(super) fn count(&mut self, end: End, count: u64) {
+        if count > 0 {
+            *self.totals.entry(end).or_default() += count;
+        }
+    }
+
+    /// The other open records of a record's key.
+    fn siblings(&self, address: Address) -> impl Iterator<Item = (Address, &Open)> {
+        let key = self.open[&address].key;
+        let all = self.open.iter().map(|(other, open)| (*other, open));
+        all.filter(move |(other, open)| key.is_some() && open.key == key && *other != address)
+    }
+
+    fn has_expired(&self, open: &Open) -> bool {
+        open.record.expires.is_some_and(|expires| expires <= self.now.wall)
+    }
+
+    fn is_next(&self, address: Address) -> bool {
+        self.siblings(address).all(|(_, other)| other.turn.is_none() || other.turn > self.open[&address].turn)
+    }
+
+    fn priority(&self, open: &Open) -> Priority {
+        if self.rules.order == Order::Priority { open.record.priority } else { Priority::HIGHEST }
+    }
+
+    /// The highest priority of the records that a worker has to be able to get.
+    pub(super) fn best_ready(&self) -> Option<Priority> {
+        let is_ready = |open: &Open| {
+            matches!(open.phase, Phase::Idle { latest, .. } if latest <= self.now.wall) && !self.has_expired(open)
+        };
+        let lets_pass = |other: &Open| is_ready(other) || (other.turn.is_none() && self.is_delayed(other));
+        let ready = self
+            .open
+            .iter()
+            .filter(|(address, open)| is_ready(open) && self.siblings(**address).all(|(_, other)| lets_pass(other)));
+        ready.map(|(_, open)| self.priority(open)).max()
+    }
+
+    fn is_delayed(&self, open: &Open) -> bool {
+        matches!(open.phase, Phase::Idle { earliest, .. } if earliest > self.latest_wall)
+    }
+
+    pub(super) fn priority_of(&self, delivery: &Delivery) -> Priority {
+        self.priority(&self.open[&delivery.receipt.address])
+    }
+
+    /// The latest time at which a timer of the queue has to fire.
+    pub(super) fn next_work(&self) -> Option<Instant> {
+        let times = self.open.values().filter_map(|open| match open.phase {
+            Phase::Leased { until, .. } => Some(until),
+            Phase::Idle { latest, .. } if self.is_delayed(open) => {
+                Some(self.now.instant + Duration::from_millis(latest.millis().abs_diff(self.now.wall.millis())))
+            }
+            _ => None,
+        });
+        times.min()
+    }
+
+    /// The records under a lease, which runs its full length again.
+    pub(super) fn renew(&mut self, is_meant: impl Fn(u64) -> bool) -> BTreeSet<Address> {
+        let mut renewed = BTreeSet::new();
+        for (address, open) in self.open.iter_mut().filter(|(_, open)| open.lease.is_some_and(&is_meant)) {
+            if let Phase::Leased { length, until } = &mut open.phase {
+                *until = self.now.instant + *length;
+                renewed.insert(*address);
+            }
+        }
+        renewed
+    }
+
+    pub(super) fn lease(&mut self, request: Receive<'_>, grant: &[Delivery]) {
+        let Some(number) = grant.first().map(|first| first.receipt.lease) else { return };
+        assert!(self.leases.last() < Some(&number) && self.leases.insert(number), "a lease number is used again");
+        assert!(grant.len() <= request.max_records && !self.rules.is_paused);
+
+        for delivery in grant {
+            let address = delivery.receipt.address;
+            let open = self.open.get(&address).expect("a finished record is delivered");
+            assert!(matches!(open.phase, Phase::Idle { .. }), "a leased or dying record is delivered");
+            assert!(!self.is_delayed(open), "a record is delivered early");
+            assert!(!self.has_expired(open), "an expired record is delivered");
+            assert_eq!((delivery.receipt.lease, delivery.number), (number, open.failures + 1));
+
+            let is_last_chance = Some(open.failures + 1) == self.rules.max_deliveries;
+            let goes_alone = open.timeouts >= 2 || (open.timeouts == 1 && is_last_chance);
+            assert!(!goes_alone || grant.len() == 1, "a record that kills its workers has company");
+            self.check_key(address, number, request.per_key);
+
+            let length = Duration::from_millis(request.lease_ms.into());
+            let open = self.open.get_mut(&address).unwrap();
+            open.phase = Phase::Leased { length, until: self.now.instant + length };
+            open.lease = Some(number);
+            open.turn.get_or_insert(self.turns);
+            self.turns += 1;
+        }
+    }
+
+    fn check_key(&self, address: Address, lease: u64, per_key: usize) {
+        let open = &self.open[&address];
+        let mut together = 1;
+        for (at, other) in self.siblings(address) {
+            if other.lease == Some(lease) {
+                together += 1;
+                continue;
+            }
+            assert!(matches!(other.phase, Phase::Idle { .. }), "two workers have one key");
+            assert!(other.turn.is_none() || other.turn > open.turn.or(Some(usize::MAX)), "a failed record is passed");
+
+            // Dead letters are redriven in any order.
+            let is_in_order = !open.was_delayed && !other.was_delayed && at.source != DEAD_LETTERS;
+            assert!(!is_in_order || at.source != address.source || at > address, "a key is out of order");
+        }
+        assert!(together <= per_key);
+    }
+
+    pub(super) fn settle(&mut self, Receipt { address, lease }: Receipt, verdict: Verdict<'_>) -> Outcome {
+        let Some(open) = self.open.get(&address) else { return Outcome::Finished };
+        let is_leased = matches!(open.phase, Phase::Leased { .. });
+        match verdict {
+            // A seek has made the record new.
+            _ if open.turn.is_none() && open.phase != Phase::Dying => return Outcome::Finished,
+            _ if open.lease != Some(lease) || open.phase == Phase::Dying => return Outcome::LeaseLost,
+            _ if !is_leased && verdict != Verdict::Ack => return Outcome::LeaseOver,
+            Verdict::Ack | Verdict::Nack { .. } | Verdict::Reject { .. } if !self.is_next(address) => {
+                return Outcome::OutOfOrder;
+            }
+            Verdict::Ack => self.end(address, End::Acknowledged),
+            Verdict::Compacted => self.end(address, End::Compacted),
+            Verdict::Lost => self.end(address, End::Lost),
+            Verdict::Nack { delay_ms, .. } => self.fail(address, delay_ms),
+            Verdict::Reject { .. } => self.take_back(address, Phase::Dying),
+            Verdict::Release => self.take_back(address, READY),
+            Verdict::Extend { lease_ms } => {
+                let length = Duration::from_millis(lease_ms.into());
+                self.open.get_mut(&address).unwrap().phase = Phase::Leased { length, until: self.now.instant + length };
+            }
+        }
+        Outcome::Ok
+    }
+
+    pub(super) fn end_leases(&mut self) {
+        loop {
+            let ended = self.open.iter().filter_map(|(address, open)| match open.phase {
+                Phase::Leased { until, .. } if until <= self.now.instant => Some((until, open.turn, *address)),
+                _ => None,
+            });
+            let Some((_, _, address)) = ended.min() else { return };
+
+            if self.is_next(address) {
+                self.open.get_mut(&address).unwrap().timeouts += 1;
+                self.fail(address, None);
+            } else {
+                self.take_back(address, READY);
+            }
+        }
+    }
+
+    fn fail(&mut self, address: Address, delay_ms: Option<u64>) {
+        let open = self.open.get_mut(&address).unwrap();
+        open.failures += 1;
+        if Some(open.failures) == self.rules.max_deliveries {
+            return self.take_back(address, Phase::Dying);
+        }
+
+        let Backoff { first_ms, max_ms, .. } = self.rules.backoff;
+        let backoff = (u64::from(first_ms) << (open.failures - 1).min(20)).min(max_ms.into());
+        let [earliest, latest] = [backoff, backoff * 6 / 5]
+            .map(|millis| self.now.wall.after(Duration::from_millis(delay_ms.unwrap_or(millis))));
+        self.take_back(address, if delay_ms == Some(0) { READY } else { Phase::Idle { earliest, latest } });
+    }
+
+    fn take_back(&mut self, address: Address, phase: Phase) {
+        let later = self.siblings(address).filter(|(_, other)| other.turn > self.open[&address].turn);
+        for other in Vec::from_iter(later.map(|(other, _)| other)) {
+            self.open.get_mut(&other).unwrap().phase = READY;
+        }
+        self.open.get_mut(&address).unwrap().phase = phase;
+    }
+
+    /// A queue chooses when it ends expired records. This takes over its choice.
+    pub(super) fn follow_expiries(&mut self, kept: &BTreeSet<Address>, dying: &BTreeSet<Address>) {
+        for (address, open) in self.open.clone() {
+            let is_gone = !kept.contains(&address);
+            if !is_gone && dying.contains(&address) == (open.phase == Phase::Dying) {
+                continue;
+            }
+            let may_expire = self.has_expired(&open) && matches!(open.phase, Phase::Idle { .. });
+            assert!(may_expire, "a record has ended without a reason: {open:?}");
+            assert_eq!(is_gone, self.rules.on_expiry == OnExpiry::Count);
+
+            if is_gone {
+                self.end(address, End::Expired);
+            } else {
+                self.open.get_mut(&address).unwrap().phase = Phase::Dying;
+            }
+        }
+    }
+}
