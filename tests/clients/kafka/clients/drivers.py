@@ -88,7 +88,7 @@ CLIENTS = [
     Client(
         "confluent-kafka", "python", mechanisms=ALL, checks_epochs=True, keys="elsewhere", transactions="hides aborted"
     ),
-    Client("kafka-python", "python", checks_epochs=True),
+    Client("kafka-python", "python"),
     Client("aiokafka", "python"),
     Client("franz-go", "go", mechanisms=ALL),
     Client("sarama", "go", mechanisms=(PLAIN, BEARER), keys="elsewhere"),
