@@ -117,6 +117,9 @@ class Broker(Server):
             "transaction.state.log.min.isr": 1,
             "share.coordinator.state.topic.min.isr": 1,
         }
+        if len(voters) > 1:
+            # Until it has read the metadata, the authorizer admits only super users. So no quorum would form.
+            own["super.users"] = "User:ANONYMOUS"
         for topic in ["default", "offsets.topic", "transaction.state.log", "share.coordinator.state.topic"]:
             own[f"{topic}.replication.factor"] = len(voters)
         properties = self.data.with_suffix(".properties")
