@@ -101,7 +101,7 @@ clients: setup-test ## Make clients in TypeScript, Python, Go and Java from the 
 docs: node ## Write the guide's tables anew from the code
 	UPDATE=1 tests/run --suite guide::tables
 
-faults: faults/$(or $(WHAT),cluster) ## Run a long campaign of faults (WHAT=cluster, transactions, bank, crash, chaos or churn; WHAT=help lists their settings)
+faults: faults/$(or $(WHAT),cluster) ## Run a long campaign of faults (WHAT=cluster, transactions, queues, bank, crash, chaos or churn; WHAT=help lists their settings)
 
 bench: bench/$(or $(WHAT),node) ## Measure a node, and write docs/BENCHMARKS.md (WHAT=live, kafka and others; WHAT=help lists them with their settings)
 
@@ -123,6 +123,9 @@ faults/cluster: harness ## Kill, pause and cut off the controller and other node
 faults/transactions: harness ## Run transactions and every kind of reader under all faults, and look for anomalies (MINUTES=60 SEED=n EVENTS=kill,clock-jump HOLD=15 ACCOUNTS=1 KEEP=1; KAFKA=1 adds Java and librdkafka clients)
 	@$(if $(filter 1,$(KAFKA)),.ci/setup kafka && tests/clients/kafka/clients/install.sh python)
 	@exec $(BIN)/harness faults transactions
+
+faults/queues: setup-python harness ## Run the workers of queues under all faults, and look for anomalies (MINUTES=60 SEED=n EVENTS=kill KEEP=1). ARGS="flights stuck delayed outage" runs these instead (DATA=path/to/flights.csv.zip WORKERS=50 RECORDS=1000000 MINUTES=10)
+	@exec $(BIN)/harness faults $(or $(ARGS),queues)
 
 faults/bank: setup-python harness ## Let workers book transfers while they and the nodes are killed, and check the books (DATA=path/to/flights.csv.zip WORKER_KILLS=100 NODE_KILLS=20 SEED=n)
 	@exec $(BIN)/harness faults bank
@@ -148,6 +151,10 @@ bench/kafka: benches ## Measure beside Kafka, which it fetches (ARGS="one-node m
 bench/kafka-protocol: node ## Measure beside Kafka with Kafka's own tools on both sides (ARGS="--nodes 1 --partitions 1000 --bytes 100", or --help)
 	@.ci/setup kafka
 	@exec tests/benches/scripts/kafka_protocol.py $(BIN)/tidegate $(ARGS)
+
+bench/queues: benches ## Measure workers beside Kafka's share groups and NATS JetStream; needs nats-server (ARGS="--rounds 3")
+	@.ci/setup kafka
+	@exec tests/benches/scripts/queues.py $(BIN) $(ARGS)
 
 bench/commits: node ## Measure transactions beside Kafka and a plain produce (ROUNDS=3; ARGS=--alone leaves Kafka out)
 	@.ci/setup kafka

@@ -22,6 +22,7 @@
 //! | [`middleware`] | what applies to every request and response |
 //! | [`socket`] | the WebSocket protocol |
 //! | [`live`] | following logs: positions, shared encoding, frames |
+//! | [`push`] | queues that send their records to an endpoint |
 //! | [`search`] | searching all partitions of a topic, in either direction |
 //! | [`produce`] | what produces over HTTP and on a socket share: submitting, responses, problems, hints |
 //! | [`schemas`] | JSON types that routes and frames share |
@@ -50,6 +51,7 @@ mod operation_list;
 pub mod peer;
 mod produce;
 mod proxies;
+mod push;
 mod records;
 pub mod request;
 mod response;
@@ -78,6 +80,7 @@ use operation_list::{Endpoint, endpoints};
 
 pub use error::ApiError;
 pub use proxies::TrustedProxies;
+pub use push::run_pushes;
 pub use state::{ApiConfig, ApiState, AuthConfig, RenderMetrics};
 pub use tidegate_listener::accept::listen;
 pub use tidegate_listener::jwt::{IssuerConfig, IssuerFile, Issuers};

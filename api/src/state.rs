@@ -10,7 +10,7 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use parking_lot::Mutex;
 use tidegate_cluster::security::CredentialFault;
-use tidegate_cluster::{Gateway, GroupStats};
+use tidegate_cluster::{Gateway, GroupStats, QueueOverview};
 use tidegate_listener::accept::ConnectionLimit;
 use tidegate_listener::jwt::Issuers;
 use tidegate_listener::tls::Tls;
@@ -20,8 +20,9 @@ use tidegate_types::{Clock, ErrorCode, Limits};
 use crate::error::ApiError;
 use crate::proxies::TrustedProxies;
 
-/// Renders the metrics page in Prometheus' text format. While the node starts, there is no gateway.
-pub type RenderMetrics = Arc<dyn Fn(Option<&Gateway>, &GroupStats) -> String + Send + Sync>;
+/// Renders the metrics page in Prometheus' text format. While the node starts, there is no gateway. The
+/// queues are those that the node coordinates.
+pub type RenderMetrics = Arc<dyn Fn(Option<&Gateway>, &GroupStats, &[QueueOverview]) -> String + Send + Sync>;
 
 /// The most pairs of group and topic with series of their own in the metrics. Prometheus keeps all series in memory.
 const LISTED_GROUPS_MAX: usize = 1_000;
@@ -232,7 +233,11 @@ impl ApiState {
             Some(gateway) => gateway.group_stats(LISTED_GROUPS_MAX).await,
             None => GroupStats::default(),
         };
-        render(gateway, &groups)
+        let queues = match gateway {
+            Some(gateway) => gateway.list_queues(|queue| gateway.coordinates(queue)).await,
+            None => Vec::new(),
+        };
+        render(gateway, &groups, &queues)
     }
 
     /// Limits on what clients send and hold.

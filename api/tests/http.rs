@@ -369,7 +369,7 @@ async fn a_shutdown_completes_requests() {
     let (entered, entering) = mpsc::channel();
     let (leave, leaving) = mpsc::channel::<()>();
     let leaving = Mutex::new(leaving);
-    let metrics = move |_: Option<&tidegate_cluster::Gateway>, _: &tidegate_cluster::GroupStats| {
+    let metrics = move |_: Option<&tidegate_cluster::Gateway>, _: &tidegate_cluster::GroupStats, _: &[_]| {
         entered.send(()).unwrap();
         leaving.lock().recv().unwrap();
         "tidegate_test 1\n".to_owned()

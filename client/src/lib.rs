@@ -51,6 +51,8 @@
 //! | [`consumer`] | reading partitions in order, with prefetch |
 //! | [`group_consumer`] | a member of a consumer group; a worker that writes each result once |
 //! | [`transaction`] | records and offsets that are committed together |
+//! | [`queue`] | queues, and their workers |
+//! | `retry` | repeating the calls of both |
 //! | [`follower`] | following a topic over a WebSocket |
 //!
 //! The crate's root exports the public modules of three private folders:
@@ -83,7 +85,9 @@ pub mod identity;
 pub mod partitioner;
 pub mod produce;
 pub mod producer;
+pub mod queue;
 pub mod record;
+mod retry;
 pub mod serializer;
 pub mod transaction;
 mod transport;

@@ -7,6 +7,7 @@ use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::RawValue;
 use tidegate_types::Encoding;
+use tidegate_types::record::schedule;
 
 /// A value, and the form in which the API writes it.
 #[derive(Debug, Clone)]
@@ -154,6 +155,24 @@ impl NewRecord {
     pub fn header(mut self, name: impl Into<String>, value: impl Into<Bytes>) -> Self {
         self.headers.push(Header { name: name.into(), value: Some(value.into()) });
         self
+    }
+
+    /// Sets the time before which no queue delivers the record, in milliseconds since 1970.
+    #[must_use]
+    pub fn deliver_at(self, millis: i64) -> Self {
+        self.header(schedule::DELIVER_AT, millis.to_string())
+    }
+
+    /// Sets the time from which no queue delivers the record, in milliseconds since 1970.
+    #[must_use]
+    pub fn expires_at(self, millis: i64) -> Self {
+        self.header(schedule::EXPIRES_AT, millis.to_string())
+    }
+
+    /// Sets the priority for queues with that order. 9 goes first, 0 last, and the default is 4.
+    #[must_use]
+    pub fn priority(self, level: u8) -> Self {
+        self.header(schedule::PRIORITY, level.to_string())
     }
 }
 

@@ -14,6 +14,7 @@ pub mod controller;
 mod coordinator;
 pub mod cursor;
 pub mod error;
+pub mod expression;
 pub mod faults;
 pub mod fetch_wait;
 pub mod forward;
@@ -46,7 +47,7 @@ pub use config::{
     PRODUCER_EXPIRATION, RETENTION_CHECK_INTERVAL,
 };
 pub use cursor::{Gap, GapReason, LogPosition, ResumedCursor, TopicCursor};
-pub use error::{AbortReason, CommitError, Error, InvalidCursor, MemberError, TransactionError};
+pub use error::{AbortReason, CommitError, Error, InvalidCursor, MemberError, QueueError, TransactionError};
 pub use faults::{Availability as PartitionAvailability, FAULTS_SHOWN, Fault, FaultKind, Health};
 pub use gateway::{
     BegunTransaction, BoundName, ClusterDescription, CommittedTransaction, ElectionOutcome, EnsureOutcome,
@@ -57,6 +58,11 @@ pub use gateway::{
     ProposedMove, QuorumDescription, ReassignmentDescription, RecordError, RecordErrors, RecordField, RecordPlacement,
     RecordRule, RequestIdentity, ResetTarget, RetryBy, ReusableTicket, StepError, StepPart, TopicChange,
     TopicDescription, TopicOverview, TopicStats, TransactionOptions, TransactionStep, Usage, Work,
+};
+pub use gateway::{
+    ChangedQueue, DeadLetters, Job, Peeked, PeekedLetter, PeekedRecord, QueueChange, QueueDescription, QueueFigures,
+    QueueOverview, QueuePosition, QueueRecord, QueueStart, ReceiveRequest, Received, SeekTarget, Settle,
+    ShareHeartbeat, StallReport, Timing,
 };
 pub use groups::{
     AssignedTopic, ClassicJoin, ClassicJoined, ClassicMember, ClassicProtocol, ClassicSync, ClassicSynced,

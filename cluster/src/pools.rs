@@ -31,12 +31,21 @@ pub enum Pool {
     KeyIndexes,
     /// The offsets that readers have taken from these indexes.
     KeyLists,
+    /// The state of the queues that the node coordinates.
+    Queues,
 }
 
 impl Pool {
     /// In the order of the variants.
-    pub(crate) const ALL: [Self; 6] =
-        [Self::Requests, Self::Subscriptions, Self::Filters, Self::Messages, Self::KeyIndexes, Self::KeyLists];
+    pub(crate) const ALL: [Self; 7] = [
+        Self::Requests,
+        Self::Subscriptions,
+        Self::Filters,
+        Self::Messages,
+        Self::KeyIndexes,
+        Self::KeyLists,
+        Self::Queues,
+    ];
 
     /// The name in JSON.
     pub(crate) const fn as_str(self) -> &'static str {
@@ -47,6 +56,7 @@ impl Pool {
             Self::Messages => "message_bytes",
             Self::KeyIndexes => "key_index_bytes",
             Self::KeyLists => "key_list_bytes",
+            Self::Queues => "queue_bytes",
         }
     }
 
@@ -58,6 +68,7 @@ impl Pool {
             Self::Messages => Admission::new("large messages to slow clients", 256 << 20),
             Self::KeyIndexes => Admission::new("indexes of the latest records of keys", 256 << 20),
             Self::KeyLists => Admission::new("lists of the latest records of keys", 64 << 20),
+            Self::Queues => Admission::new("the state of the queues of the node", 1 << 30),
         }
     }
 
@@ -70,6 +81,7 @@ impl Pool {
             Self::Messages => "this user's share of message_bytes",
             Self::KeyIndexes => "this user's share of key_index_bytes",
             Self::KeyLists => "this user's share of key_list_bytes",
+            Self::Queues => "this user's share of queue_bytes",
         }
     }
 }

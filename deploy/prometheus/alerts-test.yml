@@ -61,8 +61,12 @@ tests:
       - {series: 'tidegate_node_confirmed{job="tidegate",instance="a"}', values: "0x60"}
       - {series: 'tidegate_replicas_discarded_total{job="tidegate",instance="a"}', values: "0x30 1x30"}
       - {series: 'tidegate_transaction_oldest_seconds{job="tidegate",instance="a"}', values: "0x50 0+60x10"}
+      - {series: 'tidegate_queue_stalled{job="tidegate",instance="a",queue="q"}', values: "1x60"}
+      - {series: 'tidegate_queue_oldest_ready_seconds{job="tidegate",instance="a",queue="q"}', values: "0+60x60"}
+      - {series: 'tidegate_queue_ended_records_total{job="tidegate",instance="a",queue="q",end="lost"}', values: "0x30 1x30"}
+      - {series: 'tidegate_queue_ended_records_total{job="tidegate",instance="a",queue="q",end="dead"}', values: "0x30 1x30"}
     promql_expr_test:
-      - {expr: 'count(count by (alertname) (ALERTS{alertstate="firing"}))', eval_time: 59m, exp_samples: [{labels: "{}", value: 20}]}
+      - {expr: 'count(count by (alertname) (ALERTS{alertstate="firing"}))', eval_time: 59m, exp_samples: [{labels: "{}", value: 24}]}
     alert_rule_test:
       - alertname: TidegateRequestsFail
         eval_time: 20m

@@ -172,3 +172,33 @@ groups:
           summary: "A transaction has held up readers on {{ $labels.instance }} for {{ $value | humanizeDuration }}"
           description: "`tidegate transaction list` shows its caller, and `tidegate transaction abort` ends it."
           runbook: docs/guide/alerts.md#tidegatetransactionopen
+      - alert: TidegateQueueStalled
+        expr: max by (job, queue) (tidegate_queue_stalled) > 0
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "A part of the queue {{ $labels.queue }} has stopped"
+          description: "`tidegate queue describe` names the reason. No record is dropped for it."
+          runbook: docs/guide/alerts.md#tidegatequeuestalled
+      - alert: TidegateQueueBehind
+        expr: max by (job, queue) (tidegate_queue_oldest_ready_seconds) > 900
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The next record of the queue {{ $labels.queue }} has waited for {{ $value | humanizeDuration }}"
+          description: "Start more workers, or resume the queue. `tidegate queue describe` shows its workers."
+          runbook: docs/guide/alerts.md#tidegatequeuebehind
+      - alert: TidegateQueueLostRecords
+        expr: sum by (job, queue, end) (increase(tidegate_queue_ended_records_total{end="lost"}[1h])) > 0
+        labels: {severity: page}
+        annotations:
+          summary: "A topic has deleted open records of the queue {{ $labels.queue }}"
+          description: "`tidegate queue dead` names their offsets. A trim, `retention.bytes` or `queue.hold.ms` has ended them."
+          runbook: docs/guide/alerts.md#tidegatequeuelostrecords
+      - alert: TidegateQueueGivesUp
+        expr: sum by (job, queue, end) (increase(tidegate_queue_ended_records_total{end=~"dead|expired|compacted"}[1h])) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "Records of the queue {{ $labels.queue }} have ended as {{ $labels.end }}"
+          description: "No worker has done them. `tidegate queue dead` shows the dead letters, and `tidegate queue redrive` delivers them again."
+          runbook: docs/guide/alerts.md#tidegatequeuegivesup

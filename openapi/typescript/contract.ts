@@ -6,11 +6,11 @@ import type { ClientFrame, NewRecord, NodeFrame, Part } from './live/frames';
 type ApiRequest =
   | Api.HelloFrame | Api.SubscribeFrame | Api.JoinFrame | Api.CreditFrame | Api.AckFrame | Api.ControlFrame | Api.SeekFrame
   | Api.ProduceFrame | Api.ClientPingFrame | Api.AuthFrame
-  | Api.ExecuteFrame | Api.BeginFrame | Api.StepFrame | Api.CommitFrame | Api.AbortFrame;
+  | Api.ExecuteFrame | Api.BeginFrame | Api.StepFrame | Api.CommitFrame | Api.AbortFrame | Api.ReceiveFrame | Api.SettleFrame;
 type ApiAnswer =
   | Api.ReadyFrame | Api.OkFrame | Api.RecordsFrame | Api.CaughtUpFrame | Api.GapFrame | Api.CreditNeededFrame | Api.AssignFrame
   | Api.AckedFrame | Api.ProducedFrame | Api.ErrorFrame | Api.PingFrame | Api.ReconnectFrame | Api.TokenExpiringFrame
-  | Api.BegunFrame | Api.SteppedFrame | Api.CommittedFrame | Api.AbortedFrame;
+  | Api.BegunFrame | Api.SteppedFrame | Api.CommittedFrame | Api.AbortedFrame | Api.JobsFrame | Api.SettledFrame;
 
 /** The paths of all named fields, such as `records.records.offset`. Assignability alone would accept a misspelled optional field. */
 type Paths<T, Prefix extends string> = T extends (infer Element)[]

@@ -13,7 +13,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use tidegate_api::{ApiConfig, ApiState, Issuers, listen};
+use tidegate_api::{ApiConfig, ApiState, Issuers, listen, run_pushes};
 use tidegate_cluster::broker::BrokerParts;
 use tidegate_cluster::security::TokenSecret;
 use tidegate_cluster::{Broker, BrokerConfig, CHECKPOINT_INTERVAL, Gateway, KafkaAddress, MENDING_BACKOFF, Principal};
@@ -24,6 +24,7 @@ use tidegate_types::time::SystemClock;
 use tidegate_types::{Clock, cluster_config};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
 
 use crate::config::{Address, ClusterSetting, Config};
 use crate::kafka::KafkaPort;
@@ -83,6 +84,10 @@ pub struct Node {
     /// The task that serves Kafka's clients.
     kafka: Option<JoinHandle<()>>,
     sampling: JoinHandle<()>,
+    /// The tasks of the queues that the node coordinates.
+    queues: JoinHandle<()>,
+    pushing: JoinHandle<()>,
+    stop_pushing: CancellationToken,
     /// The task that writes the audit topic.
     auditing: JoinHandle<()>,
     stop_auditing: oneshot::Sender<()>,
@@ -181,13 +186,17 @@ impl Node {
     /// Stops the node: has other nodes take over its partitions, refuses new requests, answers those in progress, and
     /// syncs and closes all files.
     pub async fn stop(self) {
+        // The answers of endpoints still have to reach their coordinators.
+        self.stop_pushing.cancel();
+        let _ = self.pushing.await;
         self.broker.hand_over().await;
         // A draining broker takes no records, so the audit events are written before. The task is never cancelled.
         drop(self.stop_auditing);
         let _ = self.auditing.await;
         self.broker.drain();
-        // The task ends with the drain.
+        // The tasks end with the drain.
         let _ = self.sampling.await;
+        let _ = self.queues.await;
         self.serving.finish().await;
         if let Some(kafka) = self.kafka {
             let _ = kafka.await;
@@ -220,9 +229,13 @@ impl Listening {
                 state.set_gateway(gateway.clone());
                 let kafka = parts.kafka.map(|port| port.serve(gateway, &state, broker.config().client_address.clone()));
 
-                let sampling = tokio::spawn(Gateway::new(&broker, Principal::NODE).sample_rates());
+                let node = Gateway::new(&broker, Principal::NODE);
+                let sampling = tokio::spawn(node.clone().sample_rates());
+                let queues = tokio::spawn(node.clone().run_queues());
+                let stop_pushing = CancellationToken::new();
+                let pushing = tokio::spawn(run_pushes(state.clone(), node.clone(), stop_pushing.clone()));
                 let (stop, stopped) = oneshot::channel();
-                let writing = Gateway::new(&broker, Principal::NODE).write_audit(Box::pin(async { _ = stopped.await }));
+                let writing = node.write_audit(Box::pin(async { _ = stopped.await }));
                 Ok(Node {
                     address: parts.address,
                     scheme: parts.config.tls.scheme(),
@@ -231,6 +244,9 @@ impl Listening {
                     serving,
                     kafka,
                     sampling,
+                    queues,
+                    pushing,
+                    stop_pushing,
                     auditing: tokio::spawn(writing),
                     stop_auditing: stop,
                     first_key,

@@ -55,7 +55,9 @@ pub use error::Error;
 pub use files::shutdown_marker::PreviousShutdown;
 pub use journal::{Journal, JournalStatus, LogKey};
 pub use log::recovery::RecoveryReport;
-pub use log::{ExpiredSegments, LogConfig, PartitionLog, RemovedSegments, ReplacedSegments, RetentionPolicy};
+pub use log::{
+    ExpiredSegments, LogConfig, PartitionLog, RemovedSegments, ReplacedSegments, RetentionHold, RetentionPolicy,
+};
 pub use producer_state::{DuplicateCheck, IdempotencyConfig, ProducerDescription, ProducerState};
 pub use reader::{FileRange, Isolation, Located, LogReader, ReadMode, ReadResult};
 pub use store::disk_pool::{DiskPool, SyncObserver, WriteMode};

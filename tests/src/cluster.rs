@@ -97,6 +97,7 @@ impl TestNode {
 
         let state = ApiState::new(ApiConfig { limits, ..ApiConfig::default() });
         state.set_gateway(Gateway::new(&broker, Principal::ANONYMOUS));
+        tokio::spawn(Gateway::new(&broker, Principal::NODE).run_queues());
         let (stop, stopped) = oneshot::channel();
         let serving = tokio::spawn(async move {
             let until = async {

@@ -12,6 +12,7 @@
 //! | [`clock`] | their wall clocks, which jump |
 //! | [`proxy`] | a bad network in front of a node |
 //! | [`issuer`] | an identity provider that signs any claims, rotates its keys and fails |
+//! | [`endpoint`] | a server that takes the pushes of queues |
 //! | [`later`] | a later release of the server, for clients of today |
 //! | [`ledger`] | what clients were told, held against what is in the log |
 //! | [`campaigns`] | long runs with faults |
@@ -30,6 +31,7 @@ pub mod campaigns;
 pub mod clock;
 pub mod cluster;
 pub mod disk;
+pub mod endpoint;
 pub mod flights;
 pub mod guarded;
 pub mod http;

@@ -15,6 +15,7 @@ mod kafka;
 mod live;
 mod node;
 mod produce;
+mod queues;
 mod read;
 mod security;
 mod tidy;

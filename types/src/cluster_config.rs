@@ -36,6 +36,13 @@ pub const AUTO_CREATE_TOPICS: &str = "auto.create.topics.enable";
 /// The name of the config with the default throttle of reassignments.
 pub const REASSIGNMENT_THROTTLE: &str = "follower.replication.throttled.rate";
 const INITIAL_REBALANCE_DELAY: &str = "group.initial.rebalance.delay.ms";
+/// The name of the config with the private networks to which queues may push.
+pub const PUSH_NETWORKS: &str = "push.allowed.networks";
+const SHARE_OFFSET_RESET: &str = "group.share.auto.offset.reset";
+const SHARE_DELIVERIES: &str = "group.share.delivery.count.limit";
+const SHARE_HEARTBEAT: &str = "group.share.heartbeat.interval.ms";
+const SHARE_LEASE: &str = "group.share.record.lock.duration.ms";
+const SHARE_TIMEOUT: &str = "group.share.session.timeout.ms";
 /// The name of the config with the number of voters.
 pub const QUORUM_SIZE: &str = "controller.quorum.size";
 
@@ -56,9 +63,15 @@ const OWN: &[ConfigDefinition] = &[
     topic_config::define(MEMBER_HEARTBEAT, ConfigType::Integer { min: 100, max: 60_000 }, "5000", "Time between two heartbeats of a Kafka client with group.protocol=consumer, in ms; at most a third of its session timeout is used."),
     topic_config::define(MEMBER_TIMEOUT, ConfigType::Integer { min: 1_000, max: 1_800_000 }, "45000", "Time without a heartbeat after which a Kafka client with group.protocol=consumer is removed from its group, in ms."),
     topic_config::define(INITIAL_REBALANCE_DELAY, from(0), "3000", "Time for which an empty group waits for further classic Kafka members before its first rebalance, in ms."),
+    topic_config::define(SHARE_OFFSET_RESET, ConfigType::OneOf(&["earliest", "latest"]), "latest", "Where a queue begins in a topic that one of Kafka's share consumers adds to it."),
+    topic_config::define(SHARE_DELIVERIES, from(1), "5", "The max_deliveries of a queue that one of Kafka's share consumers creates."),
+    topic_config::define(SHARE_HEARTBEAT, ConfigType::Integer { min: 100, max: 60_000 }, "5000", "Time between two heartbeats of one of Kafka's share consumers, in ms; at most a third of its session timeout is used."),
+    topic_config::define(SHARE_LEASE, ConfigType::Integer { min: 100, max: 43_200_000 }, "30000", "The lease_ms of a queue that one of Kafka's share consumers creates."),
+    topic_config::define(SHARE_TIMEOUT, ConfigType::Integer { min: 1_000, max: 1_800_000 }, "45000", "Time without a heartbeat after which one of Kafka's share consumers is no longer listed as a member, in ms."),
     topic_config::define(REBALANCE_INTERVAL, from(1), "300", "Time between two checks for partitions that their preferred leader does not lead, in seconds."),
     topic_config::define(PARTITIONS, ConfigType::Integer { min: 1, max: limits::PARTITIONS_PER_TOPIC_MAX as i64 }, "1", "Number of partitions of a new topic, if the request does not set it."),
     topic_config::define(OFFSETS_RETENTION, from(1), "10080", "Time until a consumer group without members is deleted with its offsets, and until a group loses its offsets in a topic that its members no longer read, in minutes."),
+    topic_config::define(PUSH_NETWORKS, ConfigType::Networks, "", "Private networks to which queues may push, with http or https. Other pushes go only to public addresses, with https."),
     topic_config::define(REPLICA_LAG, from(100), "10000", "Time after which a follower that has not copied a record leaves the in-sync replicas, in ms."),
     topic_config::define(TRANSACTION_TIMEOUT, ConfigType::Integer { min: 1, max: 900_000 }, "900000", "Longest timeout that a transaction can ask for, in ms."),
 ];
@@ -85,6 +98,11 @@ pub const DEFINITIONS: &[ClusterConfigDefinition] = &[
     own(MEMBER_HEARTBEAT),
     own(MEMBER_TIMEOUT),
     own(INITIAL_REBALANCE_DELAY),
+    own(SHARE_OFFSET_RESET),
+    own(SHARE_DELIVERIES),
+    own(SHARE_HEARTBEAT),
+    own(SHARE_LEASE),
+    own(SHARE_TIMEOUT),
     define("idempotency.window.entries", "idempotency.window.entries"),
     define("idempotency.window.ms", "idempotency.window.ms"),
     own(REBALANCE_INTERVAL),
@@ -109,6 +127,8 @@ pub const DEFINITIONS: &[ClusterConfigDefinition] = &[
     define("min.insync.replicas", "min.insync.replicas"),
     own(PARTITIONS),
     own(OFFSETS_RETENTION),
+    own(PUSH_NETWORKS),
+    define(topic_config::QUEUE_HOLD, topic_config::QUEUE_HOLD),
     own(REPLICA_LAG),
     own(TRANSACTION_TIMEOUT),
     define("unclean.leader.election.enable", "unclean.leader.election.enable"),
@@ -286,6 +306,11 @@ pub fn initial_rebalance_delay(config: Option<&BTreeMap<String, String>>) -> Dur
 pub fn transaction_timeout_max(config: Option<&BTreeMap<String, String>>) -> Duration {
     let text = accepted(config, TRANSACTION_TIMEOUT);
     Duration::from_millis(text.parse().unwrap_or_default())
+}
+
+/// The private networks to which queues may push.
+pub fn push_networks(config: Option<&BTreeMap<String, String>>) -> Vec<ipnet::IpNet> {
+    topic_config::networks(accepted(config, PUSH_NETWORKS)).unwrap_or_default()
 }
 
 /// Whether a Kafka client creates a topic by asking for its metadata.

@@ -218,6 +218,28 @@ error_codes! {
     /// The group has members. Its offsets can only be changed by them, and it cannot be deleted.
     GroupNotEmpty = "group-not-empty", "Group not empty", retryable: false, side_effects: None,
         advice: "Stop the group's members first, or wait until their session timeout is over.";
+    /// There is no queue with this name.
+    QueueNotFound = "queue-not-found", "No such queue", retryable: false, side_effects: None,
+        advice: "Compare the name with those in `GET /v1/queues`. `PUT /v1/queues/{queue}` creates a queue.";
+    /// The queue exists with other settings than the request has. Nothing was changed.
+    QueueDiffers = "queue-differs", "Queue differs", retryable: false, side_effects: None,
+        advice: "Request the existing settings, or change the queue with `PATCH`.";
+    /// Queues and consumer groups share their names, and one of the other kind has this name.
+    NameInUse = "name-in-use", "Name in use", retryable: false, side_effects: None,
+        advice: "Choose another name, or delete the queue or the group that has it.";
+    /// The receipt was changed, or comes from another queue, or from an earlier queue with this name.
+    InvalidReceipt = "invalid-receipt", "Invalid receipt", retryable: false, side_effects: None,
+        advice: "Send the receipt unchanged to the queue that has given it.";
+    /// The lease has ended, and no other worker has got the record yet. Nothing was changed.
+    LeaseOver = "lease-over", "Lease over", retryable: false, side_effects: None,
+        advice: "Stop the work: the record is delivered again. If the work is done, a plain acknowledgement still counts.";
+    /// Another worker has got the record, or it becomes a dead letter. In a transaction: the record may also be
+    /// finished. Nothing was changed.
+    LeaseLost = "lease-lost", "Lease lost", retryable: false, side_effects: None,
+        advice: "Stop the work on this record. Extend leases in time, or ask for longer ones.";
+    /// An earlier record of the same key is still open. Nothing was changed.
+    OutOfOrder = "out-of-order", "Out of order", retryable: false, side_effects: None,
+        advice: "Settle the records of a key in the order in which they were delivered.";
     /// The group's committed offset is not the request's `expected_next_offset`. Nothing was changed.
     OffsetChanged = "offset-changed", "Offset changed", retryable: false, side_effects: None,
         advice: "Read the offsets again, and decide anew.";

@@ -1,5 +1,5 @@
-//! Configs of consumer groups, with Kafka's names. They apply to members with `group.protocol=consumer`, which cannot
-//! choose their own times.
+//! Configs of consumer groups, with Kafka's names. They apply to members with `group.protocol=consumer` and to share
+//! consumers, which cannot choose their own times.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,9 +8,24 @@ use crate::cluster_config::{self, ClusterConfigDefinition};
 
 const HEARTBEAT_INTERVAL: &str = "consumer.heartbeat.interval.ms";
 const SESSION_TIMEOUT: &str = "consumer.session.timeout.ms";
+const SHARE_OFFSET_RESET: &str = "share.auto.offset.reset";
+/// The name of the config with the deliveries of a share group.
+pub const SHARE_DELIVERIES: &str = "share.delivery.count.limit";
+const SHARE_HEARTBEAT: &str = "share.heartbeat.interval.ms";
+/// The name of the config with the leases of a share group.
+pub const SHARE_LEASE: &str = "share.record.lock.duration.ms";
+const SHARE_TIMEOUT: &str = "share.session.timeout.ms";
 
 /// The names of all configs of a group.
-pub const NAMES: [&str; 2] = [HEARTBEAT_INTERVAL, SESSION_TIMEOUT];
+pub const NAMES: [&str; 7] = [
+    HEARTBEAT_INTERVAL,
+    SESSION_TIMEOUT,
+    SHARE_OFFSET_RESET,
+    SHARE_DELIVERIES,
+    SHARE_HEARTBEAT,
+    SHARE_LEASE,
+    SHARE_TIMEOUT,
+];
 
 /// The config of the cluster that has the type and the default of a group's config.
 ///
@@ -39,15 +54,59 @@ pub struct GroupConfig {
     pub heartbeat_interval: Duration,
 }
 
+/// The configs of a share group, with their types.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ShareConfig {
+    /// `share.session.timeout.ms` and `share.heartbeat.interval.ms`
+    pub times: GroupConfig,
+    /// Whether `share.auto.offset.reset` is `earliest`.
+    pub begins_at_earliest: bool,
+    /// `share.delivery.count.limit`
+    pub max_deliveries: u32,
+    /// `share.record.lock.duration.ms`
+    pub lease_ms: u32,
+}
+
+/// The configs of one group and those of its cluster.
+#[derive(Clone, Copy)]
+struct Values<'c> {
+    own: Option<&'c BTreeMap<String, String>>,
+    cluster: Option<&'c BTreeMap<String, String>>,
+}
+
+impl<'c> Values<'c> {
+    fn text(self, name: &str) -> &'c str {
+        let default = definition(name).map_or("", |default| cluster_config::accepted(self.cluster, default.name));
+        let value = self.own.and_then(|own| own.get(name)).filter(|value| check(name, value).is_ok());
+        value.map_or(default, String::as_str)
+    }
+
+    fn number(self, name: &str) -> u32 {
+        self.text(name).parse().unwrap_or_default()
+    }
+
+    fn times(self, timeout: &str, interval: &str) -> GroupConfig {
+        let millis = |name| Duration::from_millis(self.number(name).into());
+        GroupConfig { session_timeout: millis(timeout), heartbeat_interval: millis(interval).min(millis(timeout) / 3) }
+    }
+}
+
 impl GroupConfig {
     /// The group's own values, else those of the cluster, else the defaults.
     pub fn of(own: Option<&BTreeMap<String, String>>, cluster: Option<&BTreeMap<String, String>>) -> Self {
-        let millis = |name: &str| {
-            let default = definition(name).map_or("", |default| cluster_config::accepted(cluster, default.name));
-            let value = own.and_then(|own| own.get(name)).filter(|value| check(name, value).is_ok());
-            Duration::from_millis(value.map_or(default, String::as_str).parse().unwrap_or_default())
-        };
-        let session_timeout = millis(SESSION_TIMEOUT);
-        Self { session_timeout, heartbeat_interval: millis(HEARTBEAT_INTERVAL).min(session_timeout / 3) }
+        Values { own, cluster }.times(SESSION_TIMEOUT, HEARTBEAT_INTERVAL)
+    }
+}
+
+impl ShareConfig {
+    /// As [`GroupConfig::of`].
+    pub fn of(own: Option<&BTreeMap<String, String>>, cluster: Option<&BTreeMap<String, String>>) -> Self {
+        let values = Values { own, cluster };
+        Self {
+            times: values.times(SHARE_TIMEOUT, SHARE_HEARTBEAT),
+            begins_at_earliest: values.text(SHARE_OFFSET_RESET) == "earliest",
+            max_deliveries: values.number(SHARE_DELIVERIES),
+            lease_ms: values.number(SHARE_LEASE),
+        }
     }
 }

@@ -65,7 +65,7 @@ pub use name::TopicName;
 pub use offset::{LeaderEpoch, Offset};
 pub use producer_id::{ProducerId, ProducerStamp};
 pub use record::set::{RecordSet, RecordSetBuilder};
-pub use record::{Encoding, Record};
+pub use record::{Encoding, OwnedRecord, Record};
 pub use time::event::{EventTimeError, parse_event_time};
 pub use time::{Clock, Moment, Timestamp};
 pub use topic_config::TopicConfig;

@@ -66,6 +66,7 @@ pub struct MetricDefinition {
 const API: Label = open("api");
 const TOPIC: Label = open("topic");
 const GROUP: Label = open("group");
+const QUEUE: Label = open("queue");
 const DIRECTORY: Label = open("directory");
 const OUTCOME: Label =
     Label { name: "outcome", values: &["committed", "requested", "timeout", "fenced", "step_failed", "administrator"] };
@@ -129,6 +130,13 @@ pub const DEFINITIONS: &[MetricDefinition] = &[
     gauge("tidegate_group_lag_records", &[GROUP, TOPIC], Unit::Count, "Records of the topic that the group has not read yet."),
     gauge("tidegate_group_lag_seconds", &[GROUP, TOPIC], Unit::Seconds, "Age of the oldest record of the topic that the group has not read yet, by its timestamp; 0 if the group has read all."),
     gauge("tidegate_unlisted_groups", &[], Unit::Count, "Pairs of group and topic without their own time series: only 1,000 have them."),
+    // Queues.
+    gauge("tidegate_queue_records", &[QUEUE, Label { name: "state", values: &["unread", "ready", "waiting", "timed", "leased", "dying", "dead"] }], Unit::Count, "Records that the queue has not finished, and dead letters that are neither redriven nor discarded. Only the queue's coordinator has its series."),
+    counter("tidegate_queue_ended_records_total", &[QUEUE, Label { name: "end", values: &["acknowledged", "dead", "expired", "compacted", "lost", "skipped"] }], Unit::Count, "Records that have ended since the queue was created, by their end."),
+    gauge("tidegate_queue_oldest_ready_seconds", &[QUEUE], Unit::Seconds, "Age of the record that a worker gets next, by its timestamp or its due time; 0 if no record is ready."),
+    gauge("tidegate_queue_stalled", &[QUEUE], Unit::Count, "1 if a limit or an error stops a part of the queue's work; `tidegate queue describe` has the reason."),
+    counter("tidegate_queue_pushes_total", &[Label { name: "outcome", values: &["delivered", "failed", "throttled", "unreachable"] }], Unit::Count, "Requests that the queues of this node have sent to their endpoints, by outcome."),
+    gauge("tidegate_unlisted_queues", &[], Unit::Count, "Queues of this node without their own time series: only 1,000 have them."),
     // Health.
     gauge("tidegate_partitions", &[Label { name: "state", values: &["online", "read-only", "offline"] }], Unit::Count, "Partitions of this node, by state."),
     gauge("tidegate_disk_free_bytes", &[DIRECTORY], Unit::Bytes, "Free bytes on the disk of the data directory."),

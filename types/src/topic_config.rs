@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 use crate::compression::Codec;
@@ -66,6 +67,8 @@ pub enum ConfigType {
     ListOf(&'static [&'static str]),
     /// `true` or `false`.
     Boolean,
+    /// Any number of IP networks, separated by commas.
+    Networks,
 }
 
 impl fmt::Display for ConfigType {
@@ -77,6 +80,7 @@ impl fmt::Display for ConfigType {
             Self::OneOf(words) => write!(f, "one of {}", words.join(", ")),
             Self::ListOf(words) => write!(f, "some of {}, separated by commas", words.join(", ")),
             Self::Boolean => f.write_str("true or false"),
+            Self::Networks => f.write_str("networks such as 10.0.0.0/8 or fd00::/8, separated by commas"),
         }
     }
 }
@@ -89,8 +93,14 @@ impl ConfigType {
             Self::OneOf(words) => words.contains(&value),
             Self::ListOf(words) => value.is_empty() || value.split(',').all(|word| words.contains(&word.trim())),
             Self::Boolean => matches!(value, "true" | "false"),
+            Self::Networks => networks(value).is_some(),
         }
     }
+}
+
+/// Reads a value of [`ConfigType::Networks`].
+pub(crate) fn networks(value: &str) -> Option<Vec<IpNet>> {
+    value.split(',').map(str::trim).filter(|text| !text.is_empty()).map(|text| text.parse().ok()).collect()
 }
 
 /// Which part of a config has an effect in this version. All configs are checked and stored.
@@ -171,6 +181,8 @@ const NEVER: &str = "9223372036854775807";
 
 /// The name of the config with the encoding of values that have none of their own.
 pub const VALUE_ENCODING: &str = "value.encoding";
+/// The name of the config with the time for which queues can keep records.
+pub const QUEUE_HOLD: &str = "queue.hold.ms";
 
 /// All topic configs, ordered by name.
 #[rustfmt::skip]
@@ -193,6 +205,7 @@ pub const DEFINITIONS: &[ConfigDefinition] = &[
     define("min.cleanable.dirty.ratio", ConfigType::Ratio, "0.5", "Share of a log's bytes that must be uncompacted before the log is compacted."),
     define("min.compaction.lag.ms", at_least(0), "0", "Minimum time from the writing of a record to its compaction, in ms."),
     define("min.insync.replicas", ConfigType::Integer { min: 1, max: i32::MAX as i64 }, "1", "Minimum number of in-sync replicas for acks=all; the default is the majority of the replicas."),
+    define(QUEUE_HOLD, at_least(0), "2592000000", "Time beyond retention.ms for which records are kept that a queue has not finished, in ms. It is also the longest delay of a record."),
     define("retention.bytes", at_least(-1), "-1", "Maximum size of a partition in bytes. When it is exceeded, the oldest segments are deleted; -1 means no limit."),
     define("retention.ms", at_least(-1), "604800000", "Time for which records are kept after they were written, in ms. Their timestamps have no influence; -1 means no limit."),
     define("segment.bytes", ConfigType::Integer { min: limits::SEGMENT_BYTES_MIN as i64, max: limits::SEGMENT_BYTES_MAX as i64 }, "1073741824", "Maximum size of a segment in bytes; then a new segment begins."),
@@ -300,6 +313,8 @@ pub struct TopicConfig {
     pub segment_bytes: u64,
     /// `segment.index.bytes`
     pub segment_index_bytes: u64,
+    /// `queue.hold.ms`
+    pub queue_hold_ms: i64,
     /// `segment.ms`
     pub segment_ms: u64,
     /// `value.encoding`
@@ -354,6 +369,7 @@ impl TopicConfig {
             file_delete_delay_ms: unsigned("file.delete.delay.ms"),
             segment_bytes: unsigned("segment.bytes"),
             segment_index_bytes: unsigned("segment.index.bytes"),
+            queue_hold_ms: integer(QUEUE_HOLD),
             segment_ms: unsigned("segment.ms"),
             value_encoding: Encoding::from_config(get(VALUE_ENCODING)),
         })

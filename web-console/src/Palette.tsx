@@ -43,6 +43,7 @@ export function Palette({ onClose }: { onClose: () => void }) {
     [t('Create a topic'), () => navigate({ to: '/topics', search: { dialog: 'create' } })],
     [t('Show all topics'), () => navigate({ to: '/topics' })],
     [t('Show the groups that are behind'), () => navigate({ to: '/groups' })],
+    [t('Show the queues'), () => navigate({ to: '/queues' })],
     [t('Show open transactions'), () => navigate({ to: '/transactions' })],
     [t('Show nodes and health'), () => navigate({ to: '/cluster' })],
     [t("Change the cluster's configs"), () => navigate({ to: '/cluster/configs' })],

@@ -70,6 +70,9 @@ function Navigation() {
     <nav>
       <Link to="/topics">{t('Topics')}</Link>
       <Link to="/groups">{t('Groups')}</Link>
+      <Link to="/queues" className="wide">
+        {t('Queues')}
+      </Link>
       <Link to="/transactions" className="wide">
         {t('Transactions')}
       </Link>

@@ -17,6 +17,8 @@ import { GroupPage } from './groups/GroupPage';
 import { GroupsPage } from './groups/GroupsPage';
 import { t } from './lib/text';
 import { parseSearch, type Query, stringifySearch } from './lib/url';
+import { QueuePage } from './queues/QueuePage';
+import { QueuesPage } from './queues/QueuesPage';
 import { RecordsTab } from './records/RecordsTab';
 import { Shell } from './Shell';
 import { OverviewTab } from './topics/OverviewTab';
@@ -47,6 +49,8 @@ const router = createRouter({
     ]),
     createRoute({ getParentRoute, path: 'groups', component: GroupsPage }),
     createRoute({ getParentRoute, path: 'groups/$group', component: GroupPage }),
+    createRoute({ getParentRoute, path: 'queues', component: QueuesPage }),
+    createRoute({ getParentRoute, path: 'queues/$queue', component: QueuePage }),
     createRoute({ getParentRoute, path: 'transactions', component: TransactionsPage }),
     createRoute({ getParentRoute, path: 'cluster', component: ClusterPage }),
     createRoute({ getParentRoute, path: 'cluster/configs', component: ClusterConfigs }),

@@ -8,7 +8,10 @@ use tidegate_cluster::security::{AuditKind, AuditedCall, AuditedError, AuditedRe
 use tidegate_cluster::{Error, Gateway};
 use tidegate_listener::client::Client;
 use tidegate_types::SideEffects;
+use tokio::sync::Mutex;
 use tokio::time::Instant;
+
+use crate::share_session::ShareSession;
 
 #[derive(Debug)]
 pub(crate) struct Connection {
@@ -18,6 +21,8 @@ pub(crate) struct Connection {
     pub(crate) accepted_at: Instant,
     /// Why a handler wants the connection closed.
     pub(crate) closing: OnceLock<String>,
+    /// Requests are handled one after the other, so the lock is never contended.
+    pub(crate) share_session: Mutex<Option<ShareSession>>,
 }
 
 impl Connection {

@@ -5,7 +5,7 @@ use futures_util::future::BoxFuture;
 use kafka_protocol::messages::ApiKey;
 
 use crate::context::Context;
-use crate::handlers::{admin, cluster, groups, offsets, records, transactions};
+use crate::handlers::{admin, cluster, groups, offsets, records, shares, transactions};
 use crate::wire::{Body, Request, WireError};
 
 /// Decodes a request. The future handles it, and returns the body of its response.
@@ -37,6 +37,13 @@ pub(crate) fn dispatch<'c>(
         ApiKey::OffsetFetch => by!(offsets::offset_fetch),
         ApiKey::OffsetDelete => by!(offsets::offset_delete),
         ApiKey::TxnOffsetCommit => by!(offsets::txn_offset_commit),
+        ApiKey::ShareGroupHeartbeat => by!(shares::heartbeat),
+        ApiKey::ShareGroupDescribe => by!(shares::describe),
+        ApiKey::ShareFetch => shares::fetch(context, request.decode()?).boxed(),
+        ApiKey::ShareAcknowledge => shares::acknowledge(context, request.decode()?).boxed(),
+        ApiKey::DescribeShareGroupOffsets => by!(shares::describe_offsets),
+        ApiKey::AlterShareGroupOffsets => by!(shares::alter_offsets),
+        ApiKey::DeleteShareGroupOffsets => by!(shares::delete_offsets),
         ApiKey::InitProducerId => by!(transactions::init_producer_id),
         ApiKey::AddPartitionsToTxn => by!(transactions::add_partitions_to_txn),
         ApiKey::AddOffsetsToTxn => by!(transactions::add_offsets_to_txn),

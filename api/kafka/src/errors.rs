@@ -84,7 +84,7 @@ fn translate(error: &Error) -> Kafka {
         Own::TransactionAborted | Own::TransactionCommitted => Kafka::InvalidTxnState,
         Own::TransactionConflict => Kafka::ConcurrentTransactions,
 
-        Own::GroupNotFound => Kafka::GroupIdNotFound,
+        Own::GroupNotFound | Own::QueueNotFound | Own::NameInUse => Kafka::GroupIdNotFound,
         Own::GroupNotEmpty => Kafka::NonEmptyGroup,
 
         Own::NotLeader | Own::LeaderUnavailable | Own::TopicRestoring => Kafka::NotLeaderOrFollower,

@@ -9,6 +9,7 @@ mod dispatch;
 mod errors;
 mod handlers;
 mod sasl;
+mod share_session;
 mod wire;
 
 pub use self::config::KafkaConfig;

@@ -48,7 +48,7 @@ const RULES: &[(Need, Option<AuditKind>, &str)] = &[
     (Need::Public, None, "getLiveness getOpenApi"),
     (Need::Optional, None, "getReadiness openSocket"),
     (Need::Authenticated, None, "getLimits listNodes getNode getCaller listTokens"),
-    (Need::Authenticated, None, "listTopics listTopicStats kafkaRestListTopics listGroups listGroupStats"),
+    (Need::Authenticated, None, "listTopics listTopicStats kafkaRestListTopics listGroups listGroupStats listQueues"),
     (Need::Authenticated, Some(AuditKind::Token), "createToken createTicket revokeToken createSession deleteSession"),
     (topic(Operation::Describe), None, "getTopic getTopicStats getTopicHistory getOffsets"),
     (topic(Operation::Describe), CHANGE, "ensureTopic alterTopic"),
@@ -80,7 +80,11 @@ const RULES: &[(Need, Option<AuditKind>, &str)] = &[
         "joinGroup heartbeat pollGroup leaveGroup leaveGroupByPost commitMemberOffsets commitOffsets",
     ),
     (group(Operation::Read), None, "resetOffsets"),
-    (group(Operation::Delete), CHANGE, "deleteGroup deleteOffsets"),
+    (group(Operation::Describe), None, "getQueue getQueuePositions"),
+    (group(Operation::Read), None, "receiveRecords receiveValue settleRecords settleRecord peekQueue"),
+    (group(Operation::Read), CHANGE, "ensureQueue seekQueue redriveDeadLetters discardDeadLetters"),
+    (group(Operation::AlterConfigs), CHANGE, "alterQueue deletePush rotatePushSecret testPush"),
+    (group(Operation::Delete), CHANGE, "deleteGroup deleteOffsets deleteQueue"),
     (
         cluster(Operation::Describe),
         None,
@@ -194,8 +198,9 @@ impl Rules {
                 "commitTransaction" | "abortTransaction" => RequestKind::Ending,
                 _ => RequestKind::Ordinary,
             };
-            let segment =
-                template.split('/').position(|segment| matches!(segment, "{topic}" | "{group}" | "{transactional_id}"));
+            let segment = template
+                .split('/')
+                .position(|segment| matches!(segment, "{topic}" | "{group}" | "{queue}" | "{transactional_id}"));
             rules.entry(template.to_owned()).or_default().push((method, Rule { need, audit, kind, segment }));
         }
         Self(rules)

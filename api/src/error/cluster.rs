@@ -26,6 +26,8 @@ impl From<tidegate_cluster::Error> for ApiError {
             Error::TopicDiffers { topic, differences } => {
                 problem.with("topic", topic.as_str()).with("differences", differences_json(&differences))
             }
+            Error::QueueDiffers { differences, .. } => problem.with("differences", differences_json(&differences)),
+            Error::Queue(_) => problem,
             Error::Invalid(violations) => Self::violations(&violations),
             Error::UnknownConfig(name) => {
                 let known = topic_config::DEFINITIONS.iter().map(|d| d.name);

@@ -8,47 +8,24 @@ use tidegate_types::{ErrorCode, ErrorCode as E};
 /// 503 means that nothing was changed, because many clients and proxies repeat such requests automatically. 504 means
 /// that something may have been changed. That includes a metadata quorum that did not answer: it may still apply the
 /// change.
+#[rustfmt::skip] // A table.
 pub const fn status_of(code: ErrorCode) -> StatusCode {
     match code {
-        E::MalformedBody
-        | E::MalformedHeader
-        | E::MalformedParameter
-        | E::ProducerHeadersNeedPartition
-        | E::InvalidCursor
-        | E::InvalidFrame
-        | E::UnknownField
-        | E::UnknownParameter => StatusCode::BAD_REQUEST,
+        E::MalformedBody | E::MalformedHeader | E::MalformedParameter | E::ProducerHeadersNeedPartition
+        | E::InvalidCursor | E::InvalidReceipt | E::InvalidFrame | E::UnknownField | E::UnknownParameter
+        => StatusCode::BAD_REQUEST,
         E::Unauthenticated => StatusCode::UNAUTHORIZED,
         E::Forbidden | E::OriginNotAllowed | E::HostNotAllowed => StatusCode::FORBIDDEN,
-        E::RouteNotFound
-        | E::TopicNotFound
-        | E::PartitionNotFound
-        | E::RecordNotFound
-        | E::NodeNotFound
-        | E::ReassignmentNotFound
-        | E::GroupNotFound
-        | E::UserNotFound
-        | E::TokenNotFound
-        | E::TransactionNotFound
-        | E::UnknownMember => StatusCode::NOT_FOUND,
+        E::RouteNotFound | E::TopicNotFound | E::PartitionNotFound | E::RecordNotFound | E::NodeNotFound
+        | E::ReassignmentNotFound | E::GroupNotFound | E::QueueNotFound | E::UserNotFound | E::TokenNotFound
+        | E::TransactionNotFound | E::UnknownMember => StatusCode::NOT_FOUND,
         E::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
         E::RequestTimeout => StatusCode::REQUEST_TIMEOUT,
-        E::TopicAlreadyExists
-        | E::TopicDiffers
-        | E::SequenceGap
-        | E::ProducerFenced
-        | E::OffsetMismatch
-        | E::FencedMemberEpoch
-        | E::GroupNotEmpty
-        | E::ReassignmentInProgress
-        | E::ClusterChangeRefused
-        | E::OffsetChanged
-        | E::TransactionAborted
-        | E::TransactionCommitted
-        | E::TransactionConflict
-        | E::InstanceIdInUse
-        | E::PartitionNotAssigned
-        | E::InconsistentAssignor => StatusCode::CONFLICT,
+        E::TopicAlreadyExists | E::TopicDiffers | E::QueueDiffers | E::NameInUse | E::LeaseOver | E::LeaseLost
+        | E::OutOfOrder | E::SequenceGap | E::ProducerFenced | E::OffsetMismatch | E::FencedMemberEpoch
+        | E::GroupNotEmpty | E::ReassignmentInProgress | E::ClusterChangeRefused | E::OffsetChanged
+        | E::TransactionAborted | E::TransactionCommitted | E::TransactionConflict | E::InstanceIdInUse
+        | E::PartitionNotAssigned | E::InconsistentAssignor => StatusCode::CONFLICT,
         E::BodyTooLarge | E::RecordTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
         E::UriTooLong => StatusCode::URI_TOO_LONG,
         E::HeadTooLarge => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
@@ -56,25 +33,12 @@ pub const fn status_of(code: ErrorCode) -> StatusCode {
         E::OffsetOutOfRange => StatusCode::RANGE_NOT_SATISFIABLE,
         E::TooManyInFlight | E::QuotaExceeded => StatusCode::TOO_MANY_REQUESTS,
         E::NotLeader => StatusCode::MISDIRECTED_REQUEST,
-        E::RecordRejected
-        | E::ValidationFailed
-        | E::CorruptBatch
-        | E::FilterTooExpensive
-        | E::UnknownConfig
-        | E::UnknownProducerId
-        | E::IdempotencyKeyReused => StatusCode::UNPROCESSABLE_ENTITY,
+        E::RecordRejected | E::ValidationFailed | E::CorruptBatch | E::FilterTooExpensive | E::UnknownConfig
+        | E::UnknownProducerId | E::IdempotencyKeyReused => StatusCode::UNPROCESSABLE_ENTITY,
         E::Internal | E::CorruptLog => StatusCode::INTERNAL_SERVER_ERROR,
-        E::Starting
-        | E::Draining
-        | E::NodeUnconfirmed
-        | E::TopicRestoring
-        | E::Overloaded
-        | E::IssuerUnavailable
-        | E::LeaderUnavailable
-        | E::NotEnoughReplicas
-        | E::StorageFailed
-        | E::StorageFull
-        | E::TooManyOpenFiles => StatusCode::SERVICE_UNAVAILABLE,
+        E::Starting | E::Draining | E::NodeUnconfirmed | E::TopicRestoring | E::Overloaded | E::IssuerUnavailable
+        | E::LeaderUnavailable | E::NotEnoughReplicas | E::StorageFailed | E::StorageFull | E::TooManyOpenFiles
+        => StatusCode::SERVICE_UNAVAILABLE,
         E::MetadataUnavailable | E::WriteTimeout | E::PartialWrite => StatusCode::GATEWAY_TIMEOUT,
     }
 }

@@ -1,6 +1,5 @@
 //! Selects records on the node: by key, by headers, by text, and by an expression. All given conditions must hold.
 
-mod expression;
 #[cfg(test)]
 mod tests;
 
@@ -8,10 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use regex::bytes::{Regex, RegexBuilder};
-use tidegate_types::{PartitionIndex, Record};
+use tidegate_cluster::expression::{Expression, TooExpensive};
+use tidegate_types::record::schedule::Schedule;
+use tidegate_types::time::SystemClock;
+use tidegate_types::{Clock as _, PartitionIndex, Record};
 
-use self::expression::Expression;
-pub(crate) use self::expression::TooExpensive;
 use crate::error::ApiError;
 
 /// After this time a scan ends its page or chunk, so that others get the thread.
@@ -30,6 +30,7 @@ pub(crate) struct FilterFields {
     /// Each is `name:value`.
     pub(crate) header: Option<Vec<String>>,
     pub(crate) filter: Option<String>,
+    pub(crate) skip_expired: Option<bool>,
 }
 
 /// Declares a request type that has the fields of [`FilterFields`] in the place of `..FilterFields`. The first argument
@@ -64,6 +65,9 @@ macro_rules! with_filter_fields {
             /// Only records for which this CEL expression is true, such as `value.total > 100`.
             #[$utoipa(nullable = false, max_length = 2000)]
             filter: Option<String>,
+            /// Whether to leave out the records whose header `tg-expires-at` has passed.
+            #[$utoipa(nullable = false, default = false)]
+            skip_expired: Option<bool>,
             $($later_fields)*
         }
 
@@ -76,6 +80,7 @@ macro_rules! with_filter_fields {
                     contains: self.contains.take(),
                     header: self.header.take(),
                     filter: self.filter.take(),
+                    skip_expired: self.skip_expired.take(),
                 }
             }
         }
@@ -107,6 +112,8 @@ pub(crate) struct Filter {
     text: Option<Regex>,
     headers: Vec<(String, String)>,
     expression: Option<Expression>,
+    /// The clock by which expired records are left out.
+    clock: Option<SystemClock>,
 }
 
 impl FilterFields {
@@ -115,7 +122,7 @@ impl FilterFields {
     /// # Errors
     /// 422 `validation-failed`.
     pub(crate) fn compile(self, place: char) -> Result<Option<Arc<Filter>>, ApiError> {
-        let Self { key, key_prefix, contains, header, filter } = self;
+        let Self { key, key_prefix, contains, header, filter, skip_expired } = self;
         let split = |text: &String| text.split_once(':').map(|(name, value)| (name.to_owned(), value.to_owned()));
         let headers: Option<Vec<_>> = header.iter().flatten().map(split).collect();
         let Some(headers) = headers.filter(|headers| headers.len() <= HEADERS_MAX) else {
@@ -135,7 +142,9 @@ impl FilterFields {
         let text = contains.map(|text| text_finder(&text).ok_or_else(too_long)).transpose()?;
         let is_empty =
             key.is_none() && key_prefix.is_none() && text.is_none() && headers.is_empty() && expression.is_none();
-        Ok((!is_empty).then(|| Arc::new(Filter { key, key_prefix, text, headers, expression })))
+        let clock = (skip_expired == Some(true)).then(SystemClock::new);
+        Ok((!is_empty || clock.is_some())
+            .then(|| Arc::new(Filter { key, key_prefix, text, headers, expression, clock })))
     }
 }
 
@@ -174,12 +183,14 @@ impl Filter {
             record.headers.iter().any(|it| it.name == name && it.value == Some(value.as_bytes()))
         };
         let texts = || [record.value, record.key].into_iter().chain(record.headers.iter().map(|it| it.value)).flatten();
+        let expiry = || Schedule::of(record.headers).ok()?.expires_at;
         let holds = self.key.as_ref().is_none_or(|key| record.key == Some(key.as_bytes()))
             && self
                 .key_prefix
                 .as_ref()
                 .is_none_or(|prefix| record.key.is_some_and(|key| key.starts_with(prefix.as_bytes())))
             && self.headers.iter().all(has)
+            && self.clock.as_ref().is_none_or(|clock| expiry().is_none_or(|expiry| clock.wall() < expiry))
             && self.text.as_ref().is_none_or(|wanted| texts().any(|text| wanted.is_match(text)));
         let result = match &self.expression {
             Some(expression) if holds => expression.evaluate(partition, record)?,

@@ -36,6 +36,16 @@ pub(crate) fn encode(frame: &impl Serialize, is_binary: bool) -> Vec<u8> {
     out
 }
 
+/// A frame whose JSON is in these parts.
+pub(crate) fn of_json(parts: &[&[u8]], is_binary: bool) -> Vec<u8> {
+    let mut out = begin(LENGTH_BYTES + parts.iter().map(|part| part.len()).sum::<usize>(), is_binary);
+    parts.iter().for_each(|part| out.extend_from_slice(part));
+    if is_binary {
+        set_length(&mut out);
+    }
+    out
+}
+
 /// The object and the batches of a binary message; `None` if the length is wrong.
 pub(crate) fn split(message: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = message.split_first_chunk()?;

@@ -134,8 +134,10 @@ fn declare_headers(operation: &mut Operation) {
     let has = |name: &str| {
         operation.parameters.iter().flatten().any(|it| matches!(it, RefOr::T(parameter) if parameter.name == name))
     };
-    let headers: Vec<_> =
-        RESPONSE_HEADERS.iter().filter(|(name, _)| has(name)).flat_map(|(_, headers)| *headers).collect();
+    // The key of a receive only finds its lease.
+    let is_receive = operation.tags.iter().flatten().any(|tag| tag == "queues");
+    let caused = RESPONSE_HEADERS.iter().filter(|(name, _)| has(name) && !is_receive);
+    let headers: Vec<_> = caused.flat_map(|(_, headers)| *headers).collect();
     if let Some(RefOr::T(answer)) = operation.responses.responses.get_mut("200") {
         for (name, kind, description) in headers {
             answer.headers.insert((*name).to_owned(), RefOr::T(header(*kind, description)));

@@ -9,7 +9,7 @@ use utoipa::openapi::{Components, ObjectBuilder, OpenApi, RefOr, Schema};
 
 use super::common::{STREAM, collect};
 use crate::live::schemas;
-use crate::socket::{requests, transaction_frames};
+use crate::socket::{requests, transaction_frames, work};
 
 const SOCKET: &str = "/v1/ws";
 const EVENTS: &str = "/v1/topics/{topic}/stream";
@@ -56,6 +56,8 @@ pub(super) fn add_to(document: &mut OpenApi) {
         frame::<transaction_frames::SteppedFrame>(all, &["stepped"]),
         frame::<transaction_frames::CommittedFrame>(all, &["committed"]),
         frame::<transaction_frames::AbortedFrame>(all, &["aborted"]),
+        frame::<work::JobsFrame>(all, &["jobs"]),
+        frame::<work::SettledFrame>(all, &["settled"]),
         frame::<schemas::TokenExpiringFrame>(all, &["token_expiring"]),
         frame::<schemas::PongFrame>(all, &["pong"]),
     ];
@@ -73,6 +75,8 @@ pub(super) fn add_to(document: &mut OpenApi) {
         frame::<transaction_frames::StepFrame>(all, &["step"]),
         frame::<transaction_frames::CommitFrame>(all, &["commit"]),
         frame::<transaction_frames::AbortFrame>(all, &["abort"]),
+        frame::<work::ReceiveFrame>(all, &["receive"]),
+        frame::<work::SettleFrame>(all, &["settle"]),
         frame::<requests::ControlFrame>(all, &["pause", "resume", "unsubscribe"]),
         frame::<requests::ClientPingFrame>(all, &["ping", "pong"]),
     ];

@@ -24,6 +24,7 @@ use crate::state::ApiState;
         (name = "topics", description = "Create, change, list and delete topics"),
         (name = "records", description = "Produce and fetch records"),
         (name = "groups", description = "Consumer groups: clients share the partitions of topics, and the group stores their offsets"),
+        (name = "queues", description = "Queues: each record goes to one of many workers, with retries, delays and dead letters"),
         (name = "transactions", description = "Commit records of several topics and the offsets of a group together"),
         (name = "live", description = "Follow topics as they are written: server-sent events, NDJSON and WebSocket"),
         (name = "producers", description = "Producer ids and epochs: a producer can repeat requests without writing records twice"),

@@ -17,10 +17,11 @@ use super::submit::push_record;
 use crate::error::ApiError;
 use crate::records::read_error::UnknownFields;
 use crate::records::read_json::read_record_list;
-use crate::request::{GroupMemberPath, read_transactional_id, require_partition, require_range};
+use crate::request::{GroupMemberPath, read_queue_name, read_transactional_id, require_partition, require_range};
 use crate::schemas::commits::commits;
 use crate::schemas::transactions::{
-    BeginTransaction, ProducedPart, TransactionCommitted, TransactionGroup, TransactionPart, WriteStep,
+    BeginTransaction, ProducedPart, TransactionCommitted, TransactionGroup, TransactionPart, TransactionQueue,
+    WriteStep,
 };
 
 /// The parts of one step.
@@ -67,6 +68,11 @@ impl ReadStep {
         let group = request.group.map(read_group).transpose().map_err(|error| error.within("/group"))?;
         if is_repeatable {
             add_content(&mut step, &parts, group.as_ref());
+        }
+
+        if let Some(TransactionQueue { name, ack }) = request.queue {
+            step.add_content(json!([name, ack]).to_string().as_bytes());
+            step.set_receipts(read_queue_name(&name)?, ack);
         }
 
         let member = match &group {
@@ -261,6 +267,7 @@ async fn step_problem(gateway: &Gateway, failed: StepError, member: Option<Membe
     let pointer = failed.part.map(|part| match part {
         StepPart::Produce(place) => format!("/produce/{place}"),
         StepPart::Group => "/group".to_owned(),
+        StepPart::Queue => "/queue".to_owned(),
     });
     problem.with_some("pointer", pointer)
 }

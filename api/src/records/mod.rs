@@ -16,6 +16,7 @@ pub(crate) mod read_raw;
 pub(crate) mod read_values;
 pub(crate) mod schemas;
 pub(crate) mod unpack;
+pub(crate) mod write_jobs;
 pub(crate) mod write_json;
 pub(crate) mod write_page;
 pub(crate) mod write_value;

@@ -4,7 +4,7 @@
 
 use std::borrow::Cow;
 
-use tidegate_cluster::{NewRecord, RecordError, RecordField, RecordRule};
+use tidegate_cluster::{NewRecord, RecordError, RecordField, RecordRule, Timing};
 use tidegate_types::record::Header;
 use tidegate_types::{Encoding, PartitionIndex};
 
@@ -12,14 +12,28 @@ use super::json_scanner::{ScanError, Scanner};
 use super::read_error::{ReadError, UnknownFields};
 
 /// The fields of a record.
-pub(crate) const FIELDS: &[&str] =
-    &["key", "key_base64", "value", "text", "base64", "tombstone", "headers", "timestamp", "partition"];
+pub(crate) const FIELDS: &[&str] = &[
+    "key",
+    "key_base64",
+    "value",
+    "text",
+    "base64",
+    "tombstone",
+    "headers",
+    "timestamp",
+    "partition",
+    "delay_ms",
+    "deliver_at",
+    "ttl_ms",
+    "priority",
+];
 const HEADER_FIELDS: &[&str] = &["name", "value", "base64"];
 const ENVELOPE_FIELDS: &[&str] = &["records"];
 
 /// Headers of one record that are read before the configured limit applies: in memory they take more than in the body.
 const HEADERS_READ_MAX: usize = 10_000;
 const STRING_EXPECTED: &str = "a string is expected here";
+const MILLIS_EXPECTED: &str = "a whole number of milliseconds is expected here";
 pub(super) const FIELD_REPEATED: &str = "the field stands twice";
 
 /// The fields of a header.
@@ -43,6 +57,7 @@ pub(crate) struct JsonRecord<'a> {
     pub(crate) headers: Option<Vec<JsonHeader<'a>>>,
     pub(crate) timestamp: Option<i64>,
     pub(crate) partition: Option<u32>,
+    pub(crate) timing: Timing,
 }
 
 /// Reads a field into `slot`. A repeated field is an error, because readers would not agree on the value that counts.
@@ -95,8 +110,12 @@ impl<'a> JsonRecord<'a> {
             "text" => once(&mut self.text, at, || scanner.string(STRING_EXPECTED)),
             "base64" => once(&mut self.base64, at, || scanner.base64()),
             "tombstone" => once(&mut self.tombstone, at, || scanner.boolean("true or false is expected here")),
-            "timestamp" => {
-                once(&mut self.timestamp, at, || scanner.integer("a whole number of milliseconds is expected here"))
+            "timestamp" => once(&mut self.timestamp, at, || scanner.integer(MILLIS_EXPECTED)),
+            "delay_ms" => once(&mut self.timing.delay_ms, at, || scanner.integer(MILLIS_EXPECTED)),
+            "deliver_at" => once(&mut self.timing.deliver_at, at, || scanner.integer(MILLIS_EXPECTED)),
+            "ttl_ms" => once(&mut self.timing.ttl_ms, at, || scanner.integer(MILLIS_EXPECTED)),
+            "priority" => {
+                once(&mut self.timing.priority, at, || scanner.integer("a number from 0 to 9 is expected here"))
             }
             "partition" => once(&mut self.partition, at, || scanner.unsigned("a partition's number is expected here")),
             "headers" if self.headers.is_some() => Err(ScanError::Malformed { at, reason: FIELD_REPEATED }),

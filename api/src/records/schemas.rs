@@ -69,6 +69,19 @@ pub(crate) struct ProduceRecord {
     /// The partition. If it is absent, the key determines the partition.
     #[schema(nullable = false)]
     partition: Option<u32>,
+    /// Queues deliver the record after this time, in ms; at most the topic's `queue.hold.ms`. It becomes the header
+    /// `tg-deliver-at`. Other readers get the record at once.
+    #[schema(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
+    delay_ms: Option<i64>,
+    /// In place of `delay_ms`: the due time, in ms since 1970-01-01 UTC.
+    #[schema(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
+    deliver_at: Option<i64>,
+    /// Queues deliver the record only for this time from its due time on, in ms. It becomes `tg-expires-at`.
+    #[schema(nullable = false, minimum = 1, maximum = 9_007_199_254_740_991_i64)]
+    ttl_ms: Option<i64>,
+    /// For queues with the order `priority`; by default 4. The highest goes first. It becomes `tg-priority`.
+    #[schema(nullable = false, minimum = 0, maximum = 9)]
+    priority: Option<i64>,
 }
 
 /// Records of one partition, and the offset for the next request.

@@ -1,11 +1,11 @@
 //! Checking stored batches and unpacking their records, within the node's bound on memory.
 
+use tidegate_cluster::expression::TooExpensive;
 use tidegate_cluster::{Admission, Error, Permit};
 use tidegate_types::batch::{BatchError, Records};
 use tidegate_types::{Codec, ErrorCode, Offset, PartitionIndex, StoredBatch};
 
 use crate::error::ApiError;
-use crate::filter::TooExpensive;
 
 /// Why the records of a stored batch cannot be returned.
 #[derive(Debug)]

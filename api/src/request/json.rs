@@ -5,6 +5,7 @@ use axum::body::Body;
 use axum::extract::{FromRequest, Request};
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use axum::response::{IntoResponseParts, ResponseParts};
+use http_body::Body as _;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::error::Category;
@@ -90,6 +91,23 @@ impl<T: DeserializeOwned> FromRequest<ApiState> for Json<T> {
             audited.keep(&bytes, &ignored.0)?;
         }
         Ok(Self { value, ignored, permit })
+    }
+}
+
+/// A body that may be left out. The request then needs no content type.
+#[derive(Debug)]
+pub(crate) struct OptionalJson<T>(pub(crate) Json<T>);
+
+impl<T: DeserializeOwned + Default> FromRequest<ApiState> for OptionalJson<T> {
+    type Rejection = ApiError;
+
+    async fn from_request(request: Request<Body>, state: &ApiState) -> Result<Self, ApiError> {
+        if !request.body().is_end_stream() {
+            return Json::from_request(request, state).await.map(Self);
+        }
+        let (parts, _) = request.into_parts();
+        let permit = state.of_request(&parts).gateway_of_admitted()?.in_flight().admit(0)?;
+        Ok(Self(Json { value: T::default(), ignored: IgnoredFields::default(), permit }))
     }
 }
 

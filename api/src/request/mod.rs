@@ -20,8 +20,8 @@ mod text_start;
 
 pub use body::read_body;
 pub(crate) use decode::ContentCoding;
-pub(crate) use json::Unaudited;
 pub use json::{Handling, IgnoredFields, Json, parse_json, parse_json_as};
+pub(crate) use json::{OptionalJson, Unaudited};
 pub use lines::{BodyLines, Cut, Lines};
 pub(crate) use lines::{ROOM_WAIT_MAX, ROOM_WAIT_STEP};
 pub(crate) use negotiation::{accepted_coding, accepts_coding};
@@ -30,6 +30,7 @@ pub use path::{
     GroupMemberPath, GroupPath, NodePath, PartitionPath, ProducerPath, ReassignmentPath, RecordPath, TokenPath,
     TopicPath, UserPath,
 };
+pub(crate) use path::{QueuePath, VerdictPath, read_queue_name};
 pub(crate) use path::{StepPath, TransactionPath, TransactionalIdPath, read_transaction_id, read_transactional_id};
 pub(crate) use path::{is_producer_name, number as path_number, partition_of, require_partition};
 pub use query::Query;

@@ -90,6 +90,50 @@ pub struct GroupMemberPath {
     pub member: MemberId,
 }
 
+/// `{queue}` of the path.
+#[derive(Debug, Clone, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub(crate) struct QueuePath {
+    /// The queue's name. ACLs treat it as that of a group.
+    #[param(value_type = String, min_length = 1, max_length = 255, example = "mail")]
+    pub(crate) queue: GroupId,
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for QueuePath {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
+        Ok(Self { queue: read_queue_name(param(&path_params(parts, state).await?, "queue"))? })
+    }
+}
+
+/// # Errors
+/// 422 `validation-failed`.
+pub(crate) fn read_queue_name(text: &str) -> Result<GroupId, ApiError> {
+    GroupId::new(text).map_err(|error| ApiError::invalid("/queue", "queue-name", error.to_string()))
+}
+
+/// `{receipt}` and `{verdict}` of the path.
+#[derive(Debug, Clone, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub(crate) struct VerdictPath {
+    /// The receipt of the delivery.
+    #[param(example = "AQAFAGJp3JbXq1xk")]
+    pub(crate) receipt: String,
+    /// `ack`, `nack`, `reject`, `extend` or `release`, as in `settleRecords`.
+    #[param(pattern = "^(ack|nack|reject|extend|release)$", example = "ack")]
+    pub(crate) verdict: String,
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for VerdictPath {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
+        let params = path_params(parts, state).await?;
+        Ok(Self { receipt: param(&params, "receipt").to_owned(), verdict: param(&params, "verdict").to_owned() })
+    }
+}
+
 /// `{name}` of a producer in the path.
 #[derive(Debug, Clone, IntoParams)]
 #[into_params(parameter_in = Path)]

@@ -7,6 +7,7 @@
 //! | [`read`] | fetching, following, searching and exporting records; the handshake of the WebSocket |
 //! | [`topics`] | topics, trimming, restores |
 //! | [`groups`] | consumer groups: members, offsets, administration |
+//! | [`queues`] | queues: settings, workers, dead letters |
 //! | [`transactions`] | writing, ending and listing transactions |
 //! | [`cluster`] | nodes, configs, the quorum, elections, reassignments |
 //! | [`security`] | users, tokens, ACLs, quotas |
@@ -17,6 +18,7 @@ mod cluster;
 mod groups;
 pub(crate) mod node;
 mod produce;
+mod queues;
 mod read;
 mod security;
 pub(crate) mod shortcut;
@@ -34,6 +36,7 @@ pub(crate) fn router(render_document: fn() -> String) -> OpenApiRouter<ApiState>
         .merge(produce::router())
         .merge(read::router())
         .merge(groups::router())
+        .merge(queues::router())
         .merge(transactions::router())
         .merge(topics::router())
         .merge(cluster::router())

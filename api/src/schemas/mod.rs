@@ -6,3 +6,4 @@ pub(crate) mod health;
 pub(crate) mod offsets;
 pub(crate) mod problem;
 pub(crate) mod transactions;
+pub(crate) mod work;

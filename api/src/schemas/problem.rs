@@ -151,7 +151,8 @@ pub(crate) struct Problem {
     /// The supported media types or content encodings.
     #[schema(nullable = false)]
     supported: Option<Vec<String>>,
-    /// The differences between the existing topic and the requested one (`topic-differs`).
+    /// The differences between the existing topic or queue and the requested one (`topic-differs`,
+    /// `queue-differs`).
     #[schema(nullable = false)]
     differences: Option<Vec<TopicDifference>>,
 

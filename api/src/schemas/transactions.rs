@@ -8,7 +8,7 @@ use super::commits::OffsetItem;
 use super::offsets::ProduceResult;
 use crate::records::schemas::ProduceRecord;
 
-/// A whole transaction. It has records, a group, or both.
+/// A whole transaction. It has records, a group, a queue, or several of these.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"produce": [{"topic": "invoices", "records": [{"key": "a", "value": 1}]}]}))]
 pub(crate) struct ExecuteTransaction {
@@ -17,6 +17,8 @@ pub(crate) struct ExecuteTransaction {
     pub(crate) produce: Option<Vec<TransactionPart>>,
     #[schema(value_type = TransactionGroup, required = false)]
     pub(crate) group: Option<TransactionGroup>,
+    #[schema(value_type = TransactionQueue, required = false)]
+    pub(crate) queue: Option<TransactionQueue>,
     /// The time until the transaction is aborted, in ms; by default 10000. More than 60000 needs a `transactional_id`.
     #[schema(nullable = false, minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     pub(crate) timeout_ms: Option<u64>,
@@ -43,7 +45,7 @@ pub(crate) struct BeginTransaction {
     pub(crate) epoch: Option<i64>,
 }
 
-/// A step of a long transaction. It has records, a group, or both.
+/// A step of a long transaction. It has records, a group, a queue, or several of these.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"produce": [{"topic": "invoices", "records": [{"key": "a", "value": 1}]}]}))]
 pub(crate) struct WriteStep {
@@ -52,6 +54,8 @@ pub(crate) struct WriteStep {
     pub(crate) produce: Option<Vec<TransactionPart>>,
     #[schema(value_type = TransactionGroup, required = false)]
     pub(crate) group: Option<TransactionGroup>,
+    #[schema(value_type = TransactionQueue, required = false)]
+    pub(crate) queue: Option<TransactionQueue>,
 }
 
 /// The end of a long transaction.
@@ -78,6 +82,18 @@ pub(crate) struct TransactionPart {
     /// The records, at least one.
     #[schema(value_type = Vec<ProduceRecord>, min_items = 1, max_items = 10_000)]
     pub(crate) records: Box<RawValue>,
+}
+
+/// The records of a queue that a transaction acknowledges. Each must be under its lease, which lasts until the
+/// transaction ends. Otherwise the answer is 409 `lease-over` or `lease-lost`, also to a repetition without a key.
+#[derive(Debug, Deserialize, ToSchema)]
+#[schema(example = json!({"name": "mail", "ack": ["AQAFAGJp3JbXq1xk"]}))]
+pub(crate) struct TransactionQueue {
+    /// The queue's name.
+    pub(crate) name: String,
+    /// The receipts. Those of a key are in their order.
+    #[schema(min_items = 1, max_items = 10_000)]
+    pub(crate) ack: Vec<String>,
 }
 
 /// How far a transaction moves a consumer group. A member sends `id`, `member_id` and both cursors. For a group

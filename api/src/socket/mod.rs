@@ -5,7 +5,7 @@
 //! | [`wire`] | messages: their limits, slow clients, closing |
 //! | [`requests`] | the frames of clients |
 //! | [`protocol`] | the rules of the protocol and the credit, without I/O |
-//! | [`subscribe`], [`produce`], [`transact`] | carrying out requests |
+//! | [`subscribe`], [`produce`], [`transact`], [`work`] | carrying out requests |
 //! | [`transaction_frames`], [`turns`] | the frames of transactions; their order, and their effect on members |
 //! | [`access`] | the caller: its credential, its quota, its refusals |
 //! | [`task`] | the loop |
@@ -20,3 +20,4 @@ mod transact;
 pub(crate) mod transaction_frames;
 mod turns;
 pub(crate) mod wire;
+pub(crate) mod work;

@@ -130,7 +130,11 @@ impl<F> ProtocolState<F> {
                 self.get(frame.sub)?.flow.is_paused = matches!(request, Request::Pause(_));
                 Ok(())
             }
-            Request::Produce(..) | Request::Ack(_) | Request::Transaction(_)
+            Request::Produce(..)
+            | Request::Ack(_)
+            | Request::Transaction(_)
+            | Request::Receive(_)
+            | Request::Settle(_)
                 if request.id().is_some() && self.in_flight.len() >= IN_FLIGHT_MAX =>
             {
                 Err(ApiError::new(ErrorCode::TooManyInFlight, "the socket has too many requests without an answer")

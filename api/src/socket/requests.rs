@@ -9,6 +9,7 @@ use tidegate_types::suggest::nearest;
 use utoipa::ToSchema;
 
 use super::transaction_frames::TransactionRequest;
+use super::work::{ReceiveFrame, SettleFrame};
 use crate::error::ApiError;
 use crate::filter::with_filter_fields;
 use crate::live::frames::split;
@@ -19,7 +20,7 @@ use crate::records::write_json::ValueShape;
 use crate::request::parse_json;
 use crate::schemas::groups::{AssignorName, GroupReset};
 
-const OPS: [&str; 18] = [
+const OPS: [&str; 20] = [
     "hello",
     "auth",
     "subscribe",
@@ -36,6 +37,8 @@ const OPS: [&str; 18] = [
     "step",
     "commit",
     "abort",
+    "receive",
+    "settle",
     "ping",
     "pong",
 ];
@@ -55,6 +58,8 @@ pub(super) enum Request {
     /// With the batches of a binary message.
     Produce(Box<ProduceFrame>, Bytes),
     Transaction(Box<TransactionRequest>),
+    Receive(Box<ReceiveFrame>),
+    Settle(Box<SettleFrame>),
     Ping(ClientPingFrame),
     Pong,
 }
@@ -94,6 +99,8 @@ impl Request {
             "step" => Self::Transaction(Box::new(TransactionRequest::Step(parse_json(json)?))),
             "commit" => Self::Transaction(Box::new(TransactionRequest::Commit(parse_json(json)?))),
             "abort" => Self::Transaction(Box::new(TransactionRequest::Abort(parse_json(json)?))),
+            "receive" => Self::Receive(parse_json(json)?),
+            "settle" => Self::Settle(parse_json(json)?),
             "ping" => Self::Ping(parse_json(json)?),
             "pong" => parse_json::<ClientPingFrame>(json).map(|_| Self::Pong)?,
             other => {
@@ -114,6 +121,8 @@ impl Request {
             Self::Join(frame) => frame.id,
             Self::Produce(frame, _) => Some(frame.id),
             Self::Transaction(request) => Some(request.id()),
+            Self::Receive(frame) => Some(frame.id),
+            Self::Settle(frame) => Some(frame.id),
             Self::Credit(_) | Self::Ping(_) | Self::Pong => None,
         }
     }

@@ -26,6 +26,7 @@ use super::subscribe::SocketSettings;
 use super::transact::{Change, Transacted};
 use super::turns::{Answered, MemberMove, Turns};
 use super::wire::{Received, SocketEnd, Wire};
+use super::work::{Worked, Worker, Working};
 use crate::error::ApiError;
 use crate::live::cache::{LiveCache, admit_message};
 use crate::live::feed::{Effect, Feed};
@@ -52,6 +53,7 @@ struct Task {
     id: String,
     protocol: ProtocolState<Box<Feed>>,
     producing: FuturesUnordered<Producing>,
+    working: FuturesUnordered<Working>,
     turns: Turns,
     /// The end of the time for `hello`, then the next ping.
     timer: Pin<Box<Sleep>>,
@@ -76,8 +78,10 @@ pub(crate) async fn serve(
     let access = SocketAccess::new(client);
     let protocol = ProtocolState::new();
     let producing = FuturesUnordered::new();
+    let working = FuturesUnordered::new();
     let turns = Turns::default();
-    let mut task = Task { wire, settings, gateway, access, id, protocol, producing, turns, timer, sending: None };
+    let mut task =
+        Task { wire, settings, gateway, access, id, protocol, producing, working, turns, timer, sending: None };
     let Err(end) = task.run().await;
     tracing::debug!(request_id = task.id, ?end, "the socket ends");
     // Rare steps are boxed, so that an idle socket does not hold their memory.
@@ -146,6 +150,11 @@ impl Task {
             self.answer_transaction(answered);
         }
         if self.access.may_send(context) {
+            while self.wire.queued_bytes < ROUND_BYTES
+                && let Poll::Ready(Some(worked)) = self.working.poll_next_unpin(context)
+            {
+                self.answer_worker(worked);
+            }
             self.poll_feeds(context)?;
         }
         if messages > 0 || self.wire.queued_bytes > 0 { Poll::Ready(Ok(None)) } else { Poll::Pending }
@@ -227,9 +236,8 @@ impl Task {
         self.fail_acks(&mut subscription.feed, error);
         self.send_error(None, Some(subscription.number), error);
         match error.code() {
-            _ if !self.protocol.subscriptions.is_empty() || !self.producing.is_empty() || !self.turns.is_idle() => {
-                Ok(())
-            }
+            _ if !self.protocol.subscriptions.is_empty() || !self.producing.is_empty() => Ok(()),
+            _ if !self.working.is_empty() || !self.turns.is_idle() => Ok(()),
             code @ ErrorCode::Unauthenticated => Err(SocketEnd::Close(4401, code)),
             code @ ErrorCode::Forbidden => Err(SocketEnd::Close(4403, code)),
             code @ ErrorCode::FencedMemberEpoch => Err(SocketEnd::Close(4409, code)),
@@ -346,6 +354,8 @@ impl Task {
                 self.producing.push(producing);
                 self.protocol.in_flight.extend(id);
             }
+            Request::Receive(frame) => self.work(frame.id, bytes, |worker, state| worker.receive(state, *frame))?,
+            Request::Settle(frame) => self.work(frame.id, bytes, |worker, _| worker.settle(*frame))?,
             Request::Unsubscribe(frame) => {
                 Box::pin(self.unsubscribe(frame.sub, true)).await?;
                 self.confirm(id, frame.sub);
@@ -354,6 +364,20 @@ impl Task {
             Request::Ping(ping) => self.send(&PongFrame { t: ping.t }),
             Request::Credit(_) | Request::Pong => {}
         }
+        Ok(())
+    }
+
+    /// Begins a request of so many bytes to a queue.
+    fn work(
+        &mut self,
+        id: u64,
+        bytes: usize,
+        begin: impl FnOnce(Worker, &ApiState) -> Result<Working, ApiError>,
+    ) -> Result<(), ApiError> {
+        self.access.admit(RequestKind::Ordinary, bytes)?;
+        let SocketSettings { state, is_binary, max_message_bytes, .. } = &self.settings;
+        self.working.push(begin(Worker::new(state, *is_binary, *max_message_bytes, bytes)?, state)?);
+        self.protocol.in_flight.insert(id);
         Ok(())
     }
 
@@ -402,6 +426,14 @@ impl Task {
         }
     }
 
+    fn answer_worker(&mut self, Worked { id, result }: Worked) {
+        self.protocol.in_flight.remove(&id);
+        match result {
+            Ok(messages) => messages.into_iter().for_each(|message| self.wire.queue(message, self.settings.is_binary)),
+            Err(error) => self.send_error(Some(id), None, &error),
+        }
+    }
+
     fn answer_transaction(&mut self, Answered { id, result }: Answered) {
         self.protocol.in_flight.remove(&id);
         match result {
@@ -441,9 +473,13 @@ impl Task {
             while let Some(produced) = self.producing.next().await {
                 self.answer_produce(produced);
             }
+            while let Some(worked) = self.working.next().await {
+                self.answer_worker(worked);
+            }
             self.send(&ReconnectFrame { after_ms: 1_000, reason: "draining" });
         }
         self.producing.clear();
+        self.working.clear();
         self.wire.close(end).await;
     }
 

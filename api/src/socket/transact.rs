@@ -71,9 +71,11 @@ impl Transactor {
     }
 
     async fn execute(&self, frame: ExecuteFrame) -> Result<Transacted, ApiError> {
-        let ExecuteFrame { id, produce, group, timeout_ms, transactional_id, epoch, idempotency_key: key, .. } = frame;
+        let ExecuteFrame {
+            id, produce, group, queue, timeout_ms, transactional_id, epoch, idempotency_key: key, ..
+        } = frame;
         frame_identity(key.clone(), None, Acks::All)?;
-        let step = self.read(WriteStep { produce, group }, key.is_some()).await?;
+        let step = self.read(WriteStep { produce, group, queue }, key.is_some()).await?;
 
         let begin = BeginTransaction { timeout_ms, transactional_id, epoch };
         let done = step.execute(&self.gateway, begin, key.as_deref()).await?;
@@ -91,7 +93,8 @@ impl Transactor {
 
     async fn step(&self, frame: StepFrame) -> Result<Transacted, ApiError> {
         let id = read_transaction_id(&frame.transaction_id)?;
-        let step = self.read(WriteStep { produce: frame.produce, group: frame.group }, true).await?;
+        let step =
+            self.read(WriteStep { produce: frame.produce, group: frame.group, queue: frame.queue }, true).await?;
         let parts = step.write(&self.gateway, id, frame.step).await?;
 
         let stepped = |produced, more| TransactionAnswer::Stepped(SteppedFrame { id: frame.id, produced, more });

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use tidegate_cluster::security::RequestKind;
 use utoipa::ToSchema;
 
-use crate::schemas::transactions::{ProducedPart, TransactionGroup, TransactionPart};
+use crate::schemas::transactions::{ProducedPart, TransactionGroup, TransactionPart, TransactionQueue};
 
 #[derive(Debug)]
 pub(super) enum TransactionRequest {
@@ -56,6 +56,8 @@ pub(crate) struct ExecuteFrame {
     pub(super) produce: Option<Vec<TransactionPart>>,
     #[schema(value_type = TransactionGroup, required = false)]
     pub(super) group: Option<TransactionGroup>,
+    #[schema(value_type = TransactionQueue, required = false)]
+    pub(super) queue: Option<TransactionQueue>,
     /// The time until the transaction is aborted, in ms; by default 10000. More than 60000 needs a `transactional_id`.
     #[schema(nullable = false, minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     pub(super) timeout_ms: Option<u64>,
@@ -108,6 +110,8 @@ pub(crate) struct StepFrame {
     pub(super) produce: Option<Vec<TransactionPart>>,
     #[schema(value_type = TransactionGroup, required = false)]
     pub(super) group: Option<TransactionGroup>,
+    #[schema(value_type = TransactionQueue, required = false)]
+    pub(super) queue: Option<TransactionQueue>,
 }
 
 /// As `commitTransaction`. The answer is `committed`.

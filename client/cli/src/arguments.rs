@@ -39,7 +39,7 @@ Exit codes:
   130  Ctrl-C";
 
 /// The order of all commands on the help page, those of the binary included.
-const ORDER: [&str; 30] = [
+const ORDER: [&str; 31] = [
     "serve",
     "dev",
     "topic",
@@ -48,6 +48,7 @@ const ORDER: [&str; 30] = [
     "tail",
     "find",
     "group",
+    "queue",
     "transaction",
     "cluster",
     "node",
@@ -147,6 +148,13 @@ pub(crate) enum Command<L: Subcommand> {
     #[command(subcommand)]
     #[command(after_help = "Examples:\n  tidegate group list\n  tidegate group describe billing")]
     Group(group::GroupCommand),
+    /// Manage queues, and run a command for each of their records
+    #[command(subcommand)]
+    #[command(
+        after_help = "Examples:\n  tidegate queue create mail -t orders\n  tidegate queue work mail -j 8 -- ./send-mail\n  \
+                      tidegate queue describe mail"
+    )]
+    Queue(crate::queue::QueueCommand),
     /// Show open transactions, and abort one that holds up readers
     #[command(subcommand)]
     #[command(after_help = "Examples:\n  tidegate transaction list")]

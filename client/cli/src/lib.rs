@@ -12,7 +12,7 @@
 //! | 5 | no node answered, or not in time |
 //! | 6 | a comparison found a difference, or a check found a problem |
 //! | 130 | Ctrl-C |
-//! | 129, 143 | SIGHUP, SIGTERM (`produce` and `bench` only) |
+//! | 129, 143 | SIGHUP, SIGTERM (`produce`, `queue work` and `bench` only) |
 //!
 //! Results go to standard output, messages to standard error.
 
@@ -31,6 +31,7 @@ mod manual;
 mod node;
 mod partition;
 mod produce;
+mod queue;
 mod ready;
 pub mod record;
 mod security;
@@ -97,6 +98,7 @@ fn execute<L: Subcommand>(
         Command::Tail(arguments) => tail::run(arguments, invocation),
         Command::Find(arguments) => find::run(arguments, invocation),
         Command::Group(command) => group::run(command, invocation),
+        Command::Queue(command) => queue::run(command, invocation),
         Command::Transaction(command) => transaction::run(command, invocation),
         Command::Cluster(command) => cluster::run(command, invocation),
         Command::Partition(command) => partition::run(command, invocation),

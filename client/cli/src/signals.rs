@@ -1,5 +1,5 @@
-//! The signals after which `serve`, `produce`, `consume --group` and `bench` stop cleanly: SIGINT (Ctrl-C), SIGTERM,
-//! and SIGHUP, which a closed terminal sends.
+//! The signals after which `serve`, `produce`, `consume --group`, `queue work` and `bench` stop cleanly: SIGINT
+//! (Ctrl-C), SIGTERM, and SIGHUP, which a closed terminal sends.
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 

@@ -2,10 +2,8 @@
 //!
 //! These calls are repeated after temporary errors, for the client's time limit and at most five minutes.
 
-mod retry;
 mod step;
 
-use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
 use reqwest::Method;
@@ -16,6 +14,7 @@ use tidegate_types::SideEffects;
 pub use self::step::{ProducedPart, Step};
 use crate::client::Client;
 use crate::error::Error;
+use crate::retry;
 use crate::transport::call::Call;
 
 /// How a transaction begins.
@@ -87,10 +86,7 @@ impl Client {
     /// Problems `offset-mismatch`, `offset-changed`, `producer-fenced`, and those of [`Client::produce`]. If
     /// [`Error::side_effects`] are possible, the whole step may be committed; otherwise nothing is.
     pub async fn execute(&self, step: &Step, options: &TransactionOptions) -> Result<Committed, Error> {
-        // The operating system seeds this. A program can give `fastrand` the same seed in each run.
-        let random = RandomState::new();
-        let key = format!("{:016x}{:016x}", random.hash_one(0), random.hash_one(1));
-        self.execute_with_key(&key, step, options).await
+        self.execute_with_key(&retry::new_key(), step, options).await
     }
 
     /// As [`Client::execute`], with the caller's `Idempotency-Key`. For ten minutes, the same call of any process of

@@ -9,8 +9,8 @@ use crate::produce::RecordPosition;
 use crate::record::NewRecord;
 use crate::transport::call::Answer;
 
-/// Records for any topics, and the offsets of one group. Each call that adds records is a part. The `pointer` of a
-/// problem names a part by its place, such as `/produce/2`.
+/// Records for any topics, the offsets of one group, and the acknowledgements of one queue. Each call that adds records
+/// is a part. The `pointer` of a problem names a part by its place, such as `/produce/2`.
 #[derive(Debug, Clone, Default, Serialize)]
 #[must_use]
 pub struct Step {
@@ -18,6 +18,8 @@ pub struct Step {
     produce: Vec<Part>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) group: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    queue: Option<Value>,
 }
 
 #[derive(Debug, Clone, Serialize)]
@@ -75,6 +77,13 @@ impl Step {
     /// Sets offsets of a group without members, in place of those of an earlier call.
     pub fn offsets(mut self, group: &str, offsets: &[GroupOffset]) -> Self {
         self.group = Some(json!({"id": group, "offsets": offsets}));
+        self
+    }
+
+    /// Acknowledges records of a queue, in place of those of an earlier call. The step fails with `lease-lost` if
+    /// another worker has got one of them.
+    pub fn acknowledge<'r>(mut self, queue: &str, receipts: impl IntoIterator<Item = &'r str>) -> Self {
+        self.queue = Some(json!({"name": queue, "ack": Vec::from_iter(receipts)}));
         self
     }
 

@@ -5,6 +5,7 @@ mod compaction;
 mod health;
 mod orphans;
 pub mod peer_service;
+mod queues;
 mod registration;
 
 use std::net::IpAddr;
@@ -38,6 +39,8 @@ use crate::peer::Transport;
 use crate::peer::body::PeerBody;
 use crate::peer::message::{Kind, PeerRequest, PeerResponse};
 use crate::pools::Pools;
+use crate::queues::Chunks;
+use crate::queues::host::QueueCoordinator;
 use crate::rates::RateHistory;
 use crate::replica_manager::{PartitionRegistry, RoleChanges};
 use crate::security::audit::AuditQueue;
@@ -90,9 +93,10 @@ struct Inner {
     is_draining: AtomicBool,
     fetch_context: Arc<FetchContext>,
     leaders: Arc<Leaders>,
-    logs: Logs,
     appends: Arc<AppendQueues>,
     groups: Arc<Coordinators<GroupCoordinator>>,
+    queues: Arc<Coordinators<QueueCoordinator>>,
+    chunks: Chunks,
     transactions: Arc<Coordinators<TransactionCoordinator>>,
     markers: MarkerSender,
     key_indexes: KeyIndexes,
@@ -133,6 +137,7 @@ impl Broker {
         let fetch_context = Arc::new(FetchContext {
             in_flight,
             leaders: Arc::clone(&leaders),
+            logs: Logs::new(Arc::clone(&leaders), Arc::clone(&quorum)),
             standing: controller
                 .as_ref()
                 .map_or_else(|| Arc::new(Standing::new()), |controller| Arc::clone(controller.standing())),
@@ -140,25 +145,18 @@ impl Broker {
             clock: Arc::clone(&clock),
             metadata: metadata.clone(),
         });
-        let groups =
-            Coordinators::<GroupCoordinator>::start(
-                &partitions,
-                &fetch_context,
-                &config.limits,
-                |never| match never {},
-            )?;
-        let markers = MarkerSender::new(Arc::clone(&leaders), Arc::clone(&groups), Arc::clone(&quorum));
+        let limits = &config.limits;
+        let groups = Coordinators::<GroupCoordinator>::start(&partitions, &fetch_context, limits, |no| match no {})?;
+        let queues = queues::start(&partitions, &fetch_context, limits)?;
+        let markers = MarkerSender::new(&leaders, &groups, &queues, &quorum);
+        let transactions = Coordinators::start(&partitions, &fetch_context, limits, markers.clone().into_runner())?;
         let inner = Inner {
-            logs: Logs::new(Arc::clone(&leaders), Arc::clone(&quorum)),
             appends: AppendQueues::new(Arc::clone(&leaders), &config.limits),
             leaders,
             groups,
-            transactions: Coordinators::start(
-                &partitions,
-                &fetch_context,
-                &config.limits,
-                markers.clone().into_runner(),
-            )?,
+            queues,
+            chunks: Chunks::default(),
+            transactions,
             markers,
             key_indexes: KeyIndexes::default(),
             rates: Mutex::default(),
@@ -207,6 +205,7 @@ impl Broker {
         self.drain();
         self.inner.transactions.stop();
         self.inner.groups.stop();
+        self.inner.queues.stop();
         self.inner.partitions.stop().await;
     }
 
@@ -309,6 +308,7 @@ impl Broker {
         let result = match request.kind {
             Kind::Group => self.groups().answer_peer(request).await,
             Kind::Transaction => self.transactions().answer_peer(request).await,
+            Kind::Queue => self.queues().answer_peer(request).await,
             _ => self.leaders().answer(request).await,
         };
         PeerResponse { from: self.partitions().links().node(), result }
@@ -321,7 +321,7 @@ impl Broker {
 
     /// The logs of all partitions.
     pub(crate) fn logs(&self) -> &Logs {
-        &self.inner.logs
+        &self.inner.fetch_context.logs
     }
 
     /// The appends that wait for other nodes.
@@ -332,6 +332,16 @@ impl Broker {
     /// The coordinators of consumer groups.
     pub(crate) fn groups(&self) -> &Arc<Coordinators<GroupCoordinator>> {
         &self.inner.groups
+    }
+
+    /// The coordinators of queues.
+    pub(crate) fn queues(&self) -> &Arc<Coordinators<QueueCoordinator>> {
+        &self.inner.queues
+    }
+
+    /// The records that this node has read for queues.
+    pub(crate) fn chunks(&self) -> &Chunks {
+        &self.inner.chunks
     }
 
     /// The coordinators of transactions.

@@ -36,11 +36,11 @@ impl PeerService {
         let from = self.controller.identity();
         let response = match (request.kind, self.broker.get()) {
             (Kind::Replicate, Some(broker)) => return Ok(broker.answer_peer(&request).await),
-            (Kind::Partition | Kind::Group | Kind::Transaction, Some(broker)) => {
+            (Kind::Partition | Kind::Group | Kind::Transaction | Kind::Queue, Some(broker)) => {
                 Box::pin(broker.answer_for_client(&request)).await
             }
             // The caller expects the store of the partitions, which is not open yet.
-            (Kind::Replicate | Kind::Partition | Kind::Group | Kind::Transaction, None) => {
+            (Kind::Replicate | Kind::Partition | Kind::Group | Kind::Transaction | Kind::Queue, None) => {
                 PeerResponse { from, result: Err(PeerError::NotMe) }
             }
             _ => PeerResponse { from, result: Box::pin(self.controller.answer(&request)).await },

@@ -27,6 +27,8 @@ pub(crate) trait StateMachine: Default + Send + Sync + 'static {
     const KIND: Kind;
     /// What [`Error::Overloaded`] names if too many calls wait.
     const QUEUE: &'static str;
+    /// Whether [`StateMachine::begin`] needs metadata that is at least as new as that of each earlier coordinator.
+    const NEEDS_CURRENT_METADATA: bool = false;
 
     type Call: Clone + Serialize + DeserializeOwned + Send + Sync;
     type Reply: Serialize + DeserializeOwned + Send;
@@ -86,6 +88,9 @@ pub(crate) trait StateMachine: Default + Send + Sync + 'static {
 
     /// Ends what has reached its time limit. It runs after each step that leaves no call waiting.
     fn expire(&mut self, _step: &mut Step<Self::Record>) {}
+
+    /// Ends each step, before its records are written.
+    fn finish(&mut self, _step: &mut Step<Self::Record>) {}
 
     /// When [`StateMachine::expire`] has to run at the latest.
     fn next_check(&self) -> Option<Instant> {

@@ -5,10 +5,12 @@
 //! | [`machine`] | the trait |
 //! | [`task`] | replays one partition, decides calls, appends, and answers |
 //! | [`batches`] | the records of a machine as batches, and back |
+//! | [`producers`] | the transactions that are open in a machine's partition |
 //! | [`wire`] | Kafka's encoding of the fields of records |
 
 pub(crate) mod batches;
 mod machine;
+mod producers;
 mod task;
 pub(crate) mod wire;
 
@@ -24,6 +26,7 @@ use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
 pub(crate) use self::machine::{Answer, BatchKind, InternalTopic, StateMachine, Step};
+pub(crate) use self::producers::Producers;
 use self::task::{CallQueue, RunEffect};
 use crate::error::Error;
 use crate::forward::{Leaders, PartitionRef, Retry, reply};

@@ -205,6 +205,7 @@ impl<M: StateMachine> CoordinatorTask<M> {
         if queue.is_empty() {
             self.machine.expire(&mut step);
         }
+        self.machine.finish(&mut step);
 
         let written = self.write(&step).await;
         let is_written = written.is_ok();
@@ -246,6 +247,10 @@ impl<M: StateMachine> CoordinatorTask<M> {
         let last_stable = self.partition.offsets().last_stable;
         self.replay(&mut machine, self.partition.reader().log_start()..last_stable, ReadBound::LastStable).await?;
         self.replay(&mut machine, last_stable..end, ReadBound::HighWatermark).await?;
+
+        if M::NEEDS_CURRENT_METADATA && !self.context.logs.confirm_metadata().await {
+            return Err(Error::NoController);
+        }
 
         let mut step = self.begin_step();
         self.image = Arc::clone(&self.metadata.borrow_and_update().image);

@@ -1,13 +1,15 @@
 //! The errors of this crate: one enum, with a variant for each outcome that a caller may want to tell apart.
 
 mod groups;
+mod queues;
 mod transactions;
 
 use std::sync::Arc;
 
-use tidegate_types::{BatchError, ErrorCode, NodeId, Offset, PartitionIndex, TopicName};
+use tidegate_types::{BatchError, ErrorCode, GroupId, NodeId, Offset, PartitionIndex, TopicName};
 
 pub use self::groups::{CommitError, MemberError};
+pub use self::queues::QueueError;
 pub use self::transactions::{AbortReason, TransactionError};
 use crate::security::{AccessError, CredentialFault};
 
@@ -27,7 +29,7 @@ pub struct Violation {
     pub detail: String,
 }
 
-/// One thing in which an existing topic is not what `ensure` asked for.
+/// One thing in which an existing topic or queue is not what `ensure` asked for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Difference {
     /// JSON pointer into the request.
@@ -212,6 +214,17 @@ pub enum Error {
     /// A transaction or a condition was refused.
     #[error(transparent)]
     Transaction(#[from] TransactionError),
+    /// A call to a queue was refused.
+    #[error(transparent)]
+    Queue(#[from] QueueError),
+    /// A queue exists with other settings than were asked for.
+    #[error("queue '{queue}' exists and differs in {} of the fields asked for", .differences.len())]
+    QueueDiffers {
+        /// The queue.
+        queue: GroupId,
+        /// In what.
+        differences: Vec<Difference>,
+    },
     /// The cursor of a member cannot be used.
     #[error(transparent)]
     Cursor(#[from] InvalidCursor),
@@ -293,6 +306,8 @@ impl Error {
             Self::Commit(CommitError::OffsetChanged { .. }) => ErrorCode::OffsetChanged,
             Self::Commit(CommitError::NotAssigned { .. }) => ErrorCode::PartitionNotAssigned,
             Self::Transaction(error) => error.code(),
+            Self::Queue(error) => error.code(),
+            Self::QueueDiffers { .. } => ErrorCode::QueueDiffers,
             Self::Cursor(_) => ErrorCode::InvalidCursor,
             Self::Access(error) => error.code(),
             Self::Quorum(_) => ErrorCode::MetadataUnavailable,

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use tidegate_types::{ErrorCode, Offset};
 
-use crate::error::{CommitError, Error, MemberError, RangeReason, TransactionError};
+use crate::error::{CommitError, Error, MemberError, QueueError, RangeReason, TransactionError};
 
 /// The errors whose fields a client sees, and all others by their code.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,6 +39,7 @@ pub(super) enum RemoteError {
     Member(MemberError),
     Commit(CommitError),
     Transaction(TransactionError),
+    Queue(QueueError),
     Other {
         code: String,
         detail: String,
@@ -67,6 +68,7 @@ impl From<Error> for RemoteError {
             Error::Member(error) => Self::Member(error),
             Error::Commit(error) => Self::Commit(error),
             Error::Transaction(error) => Self::Transaction(error),
+            Error::Queue(error) => Self::Queue(error),
             other => Self::Other { code: other.code().as_str().to_owned(), detail: other.to_string() },
         }
     }
@@ -91,6 +93,7 @@ impl From<RemoteError> for Error {
             RemoteError::Member(error) => Self::Member(error),
             RemoteError::Commit(error) => Self::Commit(error),
             RemoteError::Transaction(error) => Self::Transaction(error),
+            RemoteError::Queue(error) => Self::Queue(error),
             RemoteError::Other { code, detail } => {
                 let code = ErrorCode::ALL.iter().copied().find(|known| known.as_str() == code);
                 Self::OnLeader { code: code.unwrap_or(ErrorCode::Internal), detail }

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::all_groups::{GroupCoordinator, Step};
 use super::calls::{GroupCall, GroupReply};
 use super::log_record::{self, GroupRecord, LogEntry};
-use super::producers::Producers;
+use crate::coordinator::Producers;
 use crate::coordinator::wire::WireError;
 use crate::coordinator::{Answer, BatchKind, InternalTopic, StateMachine};
 use crate::error::Error;
@@ -91,7 +91,7 @@ impl StateMachine for GroupCoordinator {
         if batch.is_transactional() {
             let producer = ProducerEpoch { id: batch.producer_id, epoch: batch.producer_epoch };
             let number = record.value.map_or(Ok(0), log_record::decode_step)?;
-            self.producers.note_records(producer, number, &group, 1, record.timestamp);
+            self.producers.note_records(producer, number, Some(&group), 1, record.timestamp);
             self.producers.note_offset(producer, batch.first_offset());
             self.groups.entry(group).or_default().apply_pending(producer.id, &entry);
         } else {

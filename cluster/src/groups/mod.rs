@@ -39,7 +39,6 @@ mod membership;
 mod offsets;
 mod offsets_by_topic;
 mod owners;
-mod producers;
 mod state;
 mod transactions;
 

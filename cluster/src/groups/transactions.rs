@@ -112,7 +112,7 @@ impl GroupCoordinator {
             Ok(())
         })?;
 
-        let stamp = self.producers.note_records(producer, number, id, records.len(), step.wall);
+        let stamp = self.producers.note_records(producer, number, Some(id), records.len(), step.wall);
         let entry = |record| LogEntry::Pending { stamp, number, group: id.clone(), record };
         step.records.extend(records.into_iter().map(entry));
         Ok(())

@@ -69,7 +69,7 @@ mod tests {
         assert_eq!(encode(&7), b"\x017");
         assert_eq!(decode::<u8>("a number", b"\x017"), Ok(7));
         assert_eq!(decode::<u8>("a number", b""), Err(CodecError::Empty("a number")));
-        assert_eq!(decode::<u8>("a number", b"\x097"), Err(CodecError::Version { what: "a number", version: 9 }));
+        assert_eq!(decode::<u8>("a number", b"\x637"), Err(CodecError::Version { what: "a number", version: 99 }));
         assert!(matches!(decode::<u8>("a number", b"\x017x"), Err(CodecError::Malformed { what: "a number", .. })));
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tidegate_types::cluster_config::ControllerConfig;
-use tidegate_types::group_config::GroupConfig;
+use tidegate_types::group_config::{GroupConfig, ShareConfig};
 use tidegate_types::{
     ClusterId, Encoding, GroupId, LeaderEpoch, NodeId, PartitionIndex, Timestamp, TopicConfig, TopicId, TopicName,
     cluster_config,
@@ -18,9 +18,11 @@ use super::history::{RetiredNames, TopicHistory};
 pub use super::node::{KafkaAddress, Node, NodeProcess, NodeState, Roles};
 pub use super::producers::{BoundEpochs, Producer, Producers};
 pub(crate) use super::producers::{owner_and_name, stored_name};
+use super::queue::{QUEUES_MAX, QueueDefinition};
 pub use super::secret::ClusterSecret;
 use crate::security::principal::Principal;
 use crate::security::{Accounts, AuditOutbox};
+use crate::share::share;
 
 /// An image, and its position in the metadata log (`Metadata-Version` in HTTP).
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -66,6 +68,8 @@ pub struct MetadataImage {
     pub audit_outbox: AuditOutbox,
     /// Users, tokens, ACLs and quotas.
     pub accounts: Arc<Accounts>,
+    /// Queues by name.
+    pub queues: Arc<BTreeMap<GroupId, Arc<QueueDefinition>>>,
 }
 
 impl MetadataImage {
@@ -98,6 +102,18 @@ impl MetadataImage {
     /// The configs of a group, which need not exist.
     pub fn group_config(&self, group: &GroupId) -> GroupConfig {
         GroupConfig::of(self.group_configs.get(group.as_str()), self.config.as_ref())
+    }
+
+    /// The configs of a share group, which need not exist.
+    pub fn share_config(&self, group: &GroupId) -> ShareConfig {
+        ShareConfig::of(self.group_configs.get(group.as_str()), self.config.as_ref())
+    }
+
+    /// The number of queues that an owner has, and the number that it may have now.
+    pub(crate) fn queue_usage(&self, owner: Option<&Principal>) -> (usize, usize) {
+        let held = self.queues.values().filter(|queue| queue.owner.as_ref() == owner).count();
+        let free = QUEUES_MAX.saturating_sub(self.queues.len());
+        (held, if owner.is_some() { share(held, free) } else { held + free })
     }
 
     /// The limit for copying in a reassignment, in bytes per second and receiving node.
@@ -175,6 +191,11 @@ impl MetadataImage {
     /// Whether the cluster has version 8, which serves Kafka's clients.
     pub fn has_kafka(&self) -> bool {
         self.cluster_version >= super::version::KAFKA
+    }
+
+    /// Whether the cluster has version 9, which has queues.
+    pub fn has_queues(&self) -> bool {
+        self.cluster_version >= super::version::QUEUES
     }
 
     /// The highest cluster version that the programs of all nodes support.

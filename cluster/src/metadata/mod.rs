@@ -22,6 +22,7 @@
 //! | [`version`] | cluster versions |
 //! | [`rebuild`] | restoring lost metadata from the partition directories |
 //! | [`producers`] | assigned producer ids, and the names that are bound to them |
+//! | [`queue`] | the definitions of queues |
 //! | `secret` | the cluster's secret, and the ids that are derived with it |
 //! | `records`, `codec` | the stored form of the state |
 
@@ -36,6 +37,7 @@ pub(crate) mod move_plan;
 pub mod node;
 pub mod placement;
 pub mod producers;
+pub mod queue;
 pub mod quorum;
 pub mod rebuild;
 mod records;

@@ -17,6 +17,7 @@ use super::image::{
     ClusterSecret, Growth, KafkaAddress, MetadataImage, Node, NodeProcess, NodeState, PartitionMove, PartitionState,
     Producer, Reassignment, Topic,
 };
+use super::queue::QueueDefinition;
 use super::version;
 use crate::security::entry::AccountRecord;
 use crate::security::outbox::WaitingEvent;
@@ -137,6 +138,8 @@ pub(super) struct StateRecord {
     pub(super) accounts: Vec<AccountRecord>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) audit_outbox: Vec<WaitingEvent>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) queues: Vec<QueueDefinition>,
 }
 
 impl StateRecord {
@@ -148,6 +151,7 @@ impl StateRecord {
             producers: image.producers.iter().map(|(name, producer)| ProducerRecord::of(name, producer)).collect(),
             accounts: image.accounts.keys().filter_map(|key| image.accounts.record(&key)).collect(),
             audit_outbox: image.audit_outbox.all().cloned().collect(),
+            queues: image.queues.values().map(|queue| QueueDefinition::clone(queue)).collect(),
         }
     }
 }

@@ -13,6 +13,7 @@
 //! | 6 | owners of what callers store; restored topics and accounts |
 //! | 7 | transactions, and conditions on appends |
 //! | 8 | Kafka's protocol: its addresses, members and producers |
+//! | 9 | queues |
 //!
 //! The effect of a command is part of its version. A change of the rules needs a new version, because all nodes must
 //! reach the same state.
@@ -37,6 +38,8 @@ pub const OWNERS: u8 = 6;
 pub const TRANSACTIONS: u8 = 7;
 /// The first version that serves Kafka's clients.
 pub const KAFKA: u8 = 8;
+/// The first version with queues.
+pub const QUEUES: u8 = 9;
 
 /// A range of versions, including both ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,7 +52,7 @@ pub struct Versions {
 
 impl Versions {
     /// The cluster versions of this program. A new cluster gets the highest one.
-    pub const SUPPORTED: Self = Self { min: FIRST, max: KAFKA };
+    pub const SUPPORTED: Self = Self { min: FIRST, max: QUEUES };
 
     /// Whether the range has this version.
     pub fn contains(self, version: u8) -> bool {

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidegate_storage::{ExpiredSegments, PartitionLog, RemovedSegments, RetentionPolicy};
+use tidegate_storage::{ExpiredSegments, PartitionLog, RemovedSegments, RetentionHold, RetentionPolicy};
 use tidegate_types::{Offset, TopicPartition};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
@@ -59,7 +59,7 @@ impl Partition {
 
     /// Removes the records that the topic's config no longer keeps. Returns when that is durable, or has failed. `turn`
     /// is returned then, or when the files are deleted. Once polled, it runs to its end.
-    pub(crate) async fn expire(self: &Arc<Self>, turn: OwnedSemaphorePermit) {
+    pub(crate) async fn expire(self: &Arc<Self>, hold: Option<RetentionHold>, turn: OwnedSemaphorePermit) {
         let offsets = self.watch();
         let config = self.config.subscribe();
         let clock = Arc::clone(&self.context.clock);
@@ -67,7 +67,7 @@ impl Partition {
         let id = self.id.clone();
         let expire = move |log: &mut PartitionLog| {
             // The config as it is now: it may have changed while the log was busy.
-            let policy = RetentionPolicy::from(&*config.borrow());
+            let policy = RetentionPolicy { hold, ..RetentionPolicy::from(&*config.borrow()) };
             let Some((expired, removed)) = log.expire(offsets.borrow().last_stable, &policy, clock.moment())? else {
                 return Ok(((), None));
             };

@@ -76,7 +76,7 @@ impl PeerClient {
 
     async fn send(&self, kind: Kind, body: Bytes, timeout: Duration) -> Result<PeerResponse, CallError> {
         let address = self.address.clone().ok_or(CallError::NoAddress)?;
-        let is_for_client = matches!(kind, Kind::Partition | Kind::Group | Kind::Transaction);
+        let is_for_client = matches!(kind, Kind::Partition | Kind::Group | Kind::Transaction | Kind::Queue);
         let address = PeerAddress { node_id: self.to.node_id, address, is_for_client };
         let request = PeerRequest { kind, from: self.from, to: self.to, body }.encode();
         let response = tokio::time::timeout(timeout, self.transport.call(&address, request)).await;

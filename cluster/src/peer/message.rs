@@ -94,6 +94,8 @@ pub enum Kind {
     Transaction,
     /// A member asks the controller how far the members have copied the metadata. Since cluster version 8.
     Progress,
+    /// A node calls the coordinator of queues. Since cluster version 9.
+    Queue,
     /// A kind that only newer versions know.
     #[serde(other)]
     Unknown,

@@ -43,8 +43,9 @@ impl State {
                 .map(move |records| Event::Queued { lane, records })
         });
         let timers = self.timers.iter().map(|Reverse(timer)| Event::Delayed(*timer));
+        let locks = self.locks.iter().map(|(address, id)| Event::Locked { address: *address, producer_id: Some(*id) });
         let numbers = Event::Numbered { next_lease: self.next_lease, next_serial: self.next_serial };
 
-        sources.chain(totals).chain(leases).chain(tried).chain(backlogs).chain(timers).chain([numbers])
+        sources.chain(totals).chain(leases).chain(tried).chain(locks).chain(backlogs).chain(timers).chain([numbers])
     }
 }

@@ -94,6 +94,11 @@ pub(super) enum Event {
         next_lease: u64,
         next_serial: u64,
     },
+    /// The transaction of a producer acknowledges a leased record if it commits. `None` ends that.
+    Locked {
+        address: Address,
+        producer_id: Option<i64>,
+    },
 }
 
 /// Changes that are stored together or not at all.

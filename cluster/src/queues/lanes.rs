@@ -85,6 +85,22 @@ impl Lanes {
         self.turns.range((after, Bound::Unbounded)).next().map(|(turn, lane)| (*turn, *lane))
     }
 
+    /// The lanes with a ready record.
+    pub(super) fn in_turn(&self) -> impl Iterator<Item = LaneId> {
+        self.turns.values().copied()
+    }
+
+    /// The next lane of each priority, once for due records and once for others.
+    pub(super) fn first_of_each_priority(&self) -> impl Iterator<Item = LaneId> {
+        let next = |(turn, _): &(Turn, LaneId)| self.next_turn(Some(Turn { ticket: u64::MAX, ..*turn }));
+        std::iter::successors(self.next_turn(None), next).map(|(_, lane)| lane)
+    }
+
+    /// The number of records of each lane.
+    pub(super) fn lengths(&self) -> impl Iterator<Item = (LaneId, usize)> {
+        self.lanes.iter().map(|(id, lane)| (*id, lane.backlog.len() + lane.held))
+    }
+
     /// The tried records of a lane from a serial on.
     pub(super) fn held(&self, lane: LaneId, from: u64) -> impl Iterator<Item = Held> {
         self.held.range((lane, from)..=(lane, u64::MAX)).map(|(_, held)| *held)

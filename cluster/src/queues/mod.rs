@@ -11,32 +11,45 @@
 //!
 //! | file | subject |
 //! |---|---|
+//! | `host/` | the queues of one coordinator: calls, waiting workers, and the log |
+//! | `chunks` | the records that a node has read for its queues |
+//! | `inspect` | what an operator sees |
 //! | `scan`, `receive`, `settle` | the decisions: what enters, what a worker gets, and what its answer does |
 //! | `queue` | what they share: time, rules, limits, and the events of a step |
 //! | `checkpoint`, `state`, `event` | the state as events; applying an event; the stored format |
 //! | `lanes`, `backlog` | which record is next; waiting records in a few bytes each |
-//! | `terms`, `rules` | addresses, stages and counts; what an owner chooses |
+//! | `terms`, `limits` | addresses, stages and counts; what a node allows |
 
 mod backlog;
 mod checkpoint;
+mod chunks;
 mod event;
+pub(crate) mod host;
+mod inspect;
 mod lanes;
+mod limits;
 mod queue;
 mod receive;
-mod rules;
 mod scan;
 mod settle;
 mod state;
 mod terms;
 
+pub(crate) use self::chunks::{Chunk, Chunks};
 pub use self::event::{Events, InvalidEvent};
+pub use self::host::calls::{PushAttempt, PushStatus, ShareMember, SharedTopic, Stall, StallCause};
+pub use self::inspect::{OpenRecord, RecordState};
+pub use self::limits::QueueLimits;
+pub(crate) use self::queue::shortened;
 pub use self::queue::{Limit, Now, Queue};
 pub use self::receive::{Delivery, Grant, Receive};
-pub use self::rules::{Backoff, OnExpiry, Order, QueueLimits, QueueRules};
 pub use self::scan::{DeadLetterChoice, Refusal, Scan, ScannedRecord};
 pub use self::settle::{DeadLetter, Outcome, Receipt, Verdict};
 pub use self::state::State;
 pub use self::terms::{Address, Counts, DeadReason, End, Loss, Priority, SourceId, SourceIndex, Totals};
+pub use crate::metadata::queue::{
+    Backoff, OnExpiry, Order, Push, PushFormat, QueueDefinition, QueueRules, QueueSettings, SigningKey,
+};
 
 #[cfg(test)]
 mod tests;

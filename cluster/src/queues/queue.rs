@@ -6,14 +6,17 @@ use std::time::{Duration, Instant};
 use tidegate_types::Timestamp;
 
 use super::event::{Event, Events};
-use super::rules::{Order, QueueLimits, QueueRules};
+use super::limits::QueueLimits;
 use super::state::State;
 use super::terms::{Address, End, Stage};
+use crate::metadata::queue::{Order, QueueRules};
 
 /// The wall clock can jump, so a wait for it is cut into steps.
 const WALL_WAIT_MAX: Duration = Duration::from_secs(1);
 /// The timers, backoffs or leases that one call ends. The rest is due at once.
 pub(super) const ENDS_MAX: usize = 10_240;
+/// After so many events, a call visits no further lane.
+const EVENTS_MAX: usize = 100_000;
 /// The most bytes of a worker's name or error.
 const TEXT_BYTES_MAX: usize = 128;
 
@@ -48,13 +51,27 @@ pub struct Queue {
     /// Varies the backoffs.
     pub(super) seed: u64,
     events: Vec<Event>,
+    /// The leases before this number come from earlier coordinators.
+    first_own_lease: u64,
+    /// The leases that more than one answer has had.
+    repeated: BTreeSet<u64>,
 }
 
 impl Queue {
     /// Takes a new or a replayed state. Each lease in it stays valid, and runs its full length again.
     pub fn new(state: State, rules: QueueRules, limits: QueueLimits, now: Now, seed: u64) -> Self {
         let leased = Vec::from_iter(state.by_lease.values().copied());
-        let mut queue = Self { state, rules, limits, now, deadlines: Deadlines::default(), seed, events: Vec::new() };
+        let mut queue = Self {
+            first_own_lease: state.next_lease,
+            state,
+            rules,
+            limits,
+            now,
+            deadlines: Deadlines::default(),
+            seed,
+            events: Vec::new(),
+            repeated: BTreeSet::new(),
+        };
         leased.into_iter().for_each(|address| queue.renew(address));
         queue
     }
@@ -100,6 +117,18 @@ impl Queue {
         due.into_iter().chain(self.deadlines.first().map(|deadline| deadline.at)).min()
     }
 
+    pub(super) fn note_repeated(&mut self, lease: u64) {
+        if self.repeated.len() > 2 * self.state.lease_of_request.len() {
+            self.repeated.retain(|number| self.state.leased(*number).next().is_some());
+        }
+        self.repeated.insert(lease);
+    }
+
+    /// Whether more than one answer may have had a lease.
+    pub(super) fn is_shared(&self, lease: u64) -> bool {
+        lease < self.first_own_lease || self.repeated.contains(&lease)
+    }
+
     pub(super) fn has_waiting_room(&self) -> bool {
         self.state.waiting_bytes() < self.limits.waiting_bytes
     }
@@ -121,10 +150,17 @@ impl Queue {
         self.state.apply(&event).expect("a decision fits the state from which it was made");
         match &event {
             Event::Leased { records, .. } => records.iter().for_each(|address| self.renew(*address)),
-            Event::Moved { address, .. } | Event::Finished { address, .. } => self.renew(*address),
+            Event::Moved { address, .. } | Event::Finished { address, .. } | Event::Locked { address, .. } => {
+                self.renew(*address);
+            }
             _ => {}
         }
         self.events.push(event);
+    }
+
+    /// Whether the events so far leave room for more in one stored record.
+    pub(super) fn may_emit_more(&self) -> bool {
+        self.events.len() < EVENTS_MAX
     }
 
     pub(super) fn count(&mut self, end: End, count: u64) {
@@ -133,11 +169,12 @@ impl Queue {
         }
     }
 
-    /// Lets the lease of a record run from now on, if it has one.
+    /// Lets the lease of a record run from now on, if it has one. A lease does not run during a transaction.
     pub(super) fn renew(&mut self, address: Address) {
         self.deadlines.remove(address);
         if let Some(tried) = self.state.tried.get(&address)
             && let Stage::Leased { length_ms } = tried.stage
+            && !self.state.locks.contains_key(&address)
         {
             let at = self.now.instant + Duration::from_millis(length_ms.into());
             self.deadlines.insert(Deadline { at, serial: tried.serial, address });
@@ -146,7 +183,7 @@ impl Queue {
 }
 
 /// The start of a text from outside, as it is stored.
-pub(super) fn shortened(text: &str) -> Box<str> {
+pub(crate) fn shortened(text: &str) -> Box<str> {
     text[..text.floor_char_boundary(TEXT_BYTES_MAX)].into()
 }
 

@@ -1,12 +1,13 @@
 //! Which records a worker gets.
 
+use serde::{Deserialize, Serialize};
 use tidegate_types::Timestamp;
 
 use super::event::Event;
 use super::queue::{ENDS_MAX, Queue, shortened};
-use super::rules::OnExpiry;
 use super::settle::Receipt;
 use super::terms::{Address, DeadReason, End, LaneId, Lease, SourceIndex, Stage, Tried};
+use crate::metadata::queue::OnExpiry;
 
 /// After so many leases have run out, a record is delivered alone. If it kills its workers, it takes no other record
 /// to the dead letters.
@@ -27,10 +28,12 @@ pub struct Receive<'a> {
     pub per_key: usize,
     /// The length of the lease.
     pub lease_ms: u32,
+    /// Whether each record that has failed is delivered alone. A push fails or succeeds as a whole.
+    pub isolates_failures: bool,
 }
 
 /// A record that a worker has got.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delivery {
     /// What the worker answers with.
     pub receipt: Receipt,
@@ -55,6 +58,7 @@ impl Queue {
     /// under its lease, which then runs its full length again.
     pub fn receive(&mut self, request: Receive<'_>, may_use: impl Fn(SourceIndex) -> bool) -> Grant {
         if let Some(&number) = request.request.and_then(|request| self.state.lease_of_request.get(&request)) {
+            self.note_repeated(number);
             let grant = self.grant(number);
             grant.iter().for_each(|delivery| self.renew(delivery.receipt.address));
             return grant;
@@ -67,13 +71,13 @@ impl Queue {
         let number = self.state.next_lease;
         let mut room = request.max_records.min(self.lease_room());
         let mut passed = None;
-        while let Some((turn, lane)) = self.state.lanes.next_turn(passed).filter(|_| room > 0) {
+        while let Some((turn, lane)) = self.state.lanes.next_turn(passed).filter(|_| room > 0 && self.may_emit_more()) {
             passed = Some(turn);
             self.expire_front(lane);
 
             let is_first = number == self.state.next_lease;
             let most = if lane.is_key() { room.min(self.per_key(request)) } else { room };
-            let Pick { tried, untried, is_last } = self.pick(lane, most, is_first, &may_use);
+            let Pick { tried, untried, is_last } = self.pick(lane, most, is_first, request.isolates_failures, &may_use);
             if !untried.is_empty() {
                 self.emit(Event::Taken { lane, count: untried.len() });
             }
@@ -111,7 +115,7 @@ impl Queue {
     /// Ends the expired records that are next in their lanes. A queue without workers drains this way.
     pub fn expire_records(&mut self) {
         let mut passed = None;
-        while let Some((turn, lane)) = self.state.lanes.next_turn(passed) {
+        while let Some((turn, lane)) = self.state.lanes.next_turn(passed).filter(|_| self.may_emit_more()) {
             passed = Some(turn);
             self.expire_front(lane);
         }
@@ -131,7 +135,14 @@ impl Queue {
     }
 
     /// Up to `most` records from the front of a lane. No record is passed over.
-    fn pick(&self, lane: LaneId, most: usize, is_first: bool, may_use: impl Fn(SourceIndex) -> bool) -> Pick {
+    fn pick(
+        &self,
+        lane: LaneId,
+        most: usize,
+        is_first: bool,
+        isolates_failures: bool,
+        may_use: impl Fn(SourceIndex) -> bool,
+    ) -> Pick {
         let is_usable = |address: Address, expires| may_use(address.source) && !self.has_expired(expires);
         let mut pick = Pick::default();
 
@@ -140,7 +151,7 @@ impl Queue {
             if pick.tried.len() == most || !held.is_ready || !is_usable(held.address, tried.expires) {
                 return pick;
             }
-            if self.goes_alone(tried) {
+            if self.goes_alone(tried) || (isolates_failures && tried.failures > 0) {
                 let is_alone = is_first && pick.tried.is_empty();
                 pick.tried.extend(is_alone.then_some(held.address));
                 return Pick { is_last: true, ..pick };
@@ -164,7 +175,7 @@ impl Queue {
 
     /// Ends the expired records at the front of a lane.
     fn expire_front(&mut self, lane: LaneId) {
-        loop {
+        while self.may_emit_more() {
             let first = self.state.lanes.held(lane, 0).next();
             match first {
                 Some(held) if held.is_ready && self.has_expired(self.state.tried[&held.address].expires) => {

@@ -5,16 +5,18 @@ use std::num::NonZeroU64;
 use std::ops::Range;
 
 use rangemap::RangeSet;
+use serde::{Deserialize, Serialize};
 use tidegate_types::{LeaderEpoch, Offset, Timestamp};
 
 use super::backlog::{Backlog, Waiting};
 use super::event::Event;
 use super::queue::Queue;
-use super::rules::Order;
 use super::state::lowest_of_each;
 use super::terms::{
     Address, DeadReason, End, LaneId, Mark, NEVER, Priority, SourceId, SourceIndex, Stage, Timer, Tried,
 };
+use crate::error::QueueError;
+use crate::metadata::queue::Order;
 
 /// Each source may have a hundredth of the ready records, also if there are more sources.
 const READY_SHARES_MAX: usize = 100;
@@ -22,7 +24,7 @@ const READY_SHARES_MAX: usize = 100;
 const CHOSEN_RANGES_MAX: usize = 10_000;
 
 /// A committed record that the queue's filter has chosen.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScannedRecord {
     /// Its offset.
     pub offset: Offset,
@@ -34,12 +36,12 @@ pub struct ScannedRecord {
     pub due: Option<Timestamp>,
     /// It is not delivered from this time on.
     pub expires: Option<Timestamp>,
-    /// Whether a header for one of these three cannot be read.
-    pub has_invalid_header: bool,
+    /// Why it becomes a dead letter without a delivery.
+    pub dies_of: Option<DeadReason>,
 }
 
 /// What was read from a source.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Scan {
     /// The source.
     pub source: SourceIndex,
@@ -52,7 +54,8 @@ pub struct Scan {
 }
 
 /// What an operator does with dead letters.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum DeadLetterChoice {
     /// They are delivered again.
     Redrive,
@@ -201,6 +204,13 @@ impl Queue {
         Ok(())
     }
 
+    /// Reads some offsets again, directly after a [`Queue::seek`] to a later one.
+    pub fn reopen(&mut self, source: SourceIndex, offsets: Range<Offset>) {
+        if self.has_dead_letters(source) == Ok(false) {
+            self.mark(source, offsets, Some(Mark::Unread));
+        }
+    }
+
     /// Redrives or discards the dead letters at `offsets`, which exist in `epoch`. The first choice for a dead letter
     /// stays, so the call can be repeated. Returns the number of offsets that it has changed.
     ///
@@ -236,7 +246,7 @@ impl Queue {
     fn admit(&mut self, source: SourceIndex, mut record: ScannedRecord) -> Option<(LaneId, Waiting)> {
         // A dead letter still has the headers of which it may have died.
         if self.has_dead_letters(source) == Ok(true) {
-            record = ScannedRecord { due: None, expires: None, has_invalid_header: false, ..record };
+            record = ScannedRecord { due: None, expires: None, dies_of: None, ..record };
         }
 
         let ScannedRecord { offset, .. } = record;
@@ -246,8 +256,8 @@ impl Queue {
         let unordered = LaneId::Unordered { source, priority, is_due: record.due.is_some() };
         let expires = record.expires.unwrap_or(NEVER);
 
-        if record.has_invalid_header {
-            let stage = Stage::Dying { reason: DeadReason::InvalidHeader };
+        if let Some(reason) = record.dies_of {
+            let stage = Stage::Dying { reason };
             let tried = Tried { stage, ..Tried::new(self.state.next_serial, unordered, NEVER) };
             self.emit(Event::Added { address, tried });
             return None;
@@ -306,5 +316,11 @@ impl Queue {
         for address in Vec::from_iter(tried.map(|(address, _)| *address)) {
             self.finish(address, end);
         }
+    }
+}
+
+impl From<Refusal> for QueueError {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal.to_string())
     }
 }

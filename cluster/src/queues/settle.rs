@@ -6,20 +6,24 @@
 //! | past this lease, not leased again, not dying | `Ok` | `LeaseOver` |
 //! | under or past a later lease, or dying | `LeaseLost` | `LeaseLost` |
 //! | finished | `Finished` | `Finished` |
+//! | acknowledged by an open transaction | `InTransaction` | `InTransaction` |
 //!
 //! Only `Ok` changes something, so each verdict can be repeated.
 
+use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::ops::Range;
+use std::ops::{Range, RangeBounds};
 
+use serde::{Deserialize, Serialize};
 use tidegate_types::{Offset, Timestamp};
 
 use super::event::Event;
 use super::queue::{ENDS_MAX, Queue, shortened};
-use super::terms::{Address, DeadReason, End, Loss, SourceIndex, Stage};
+use super::terms::{Address, DeadReason, End, Loss, SourceId, SourceIndex, Stage};
+use crate::error::QueueError;
 
 /// Names one delivery of a record.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receipt {
     /// The record.
     pub address: Address,
@@ -28,29 +32,32 @@ pub struct Receipt {
 }
 
 /// What becomes of a delivered record. A record that goes back takes the later records of its key with it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Verdict<'a> {
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Verdict {
     /// It is done.
     Ack,
     /// It has failed.
     Nack {
         /// Replaces the backoff.
         delay_ms: Option<u64>,
-        /// The reason.
-        error: Option<&'a str>,
     },
     /// It becomes a dead letter at once.
-    Reject {
-        /// The reason.
-        error: Option<&'a str>,
-    },
+    Reject,
     /// Its lease runs from now on.
     Extend {
-        /// The new length.
-        lease_ms: u32,
+        /// Replaces the length of the lease.
+        lease_ms: Option<u32>,
     },
     /// It goes back without a failure.
     Release,
+    /// A node has not passed it on. It is released, unless the repetition of the request may have got it too.
+    Unsent,
+    /// It goes back without a failure, and waits.
+    Postpone {
+        /// The time to wait.
+        delay_ms: u32,
+    },
     /// The node that reads it has found it removed by compaction.
     Compacted,
     /// That node has found it deleted.
@@ -58,7 +65,8 @@ pub enum Verdict<'a> {
 }
 
 /// The result of a verdict.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Outcome {
     /// It has taken effect.
     Ok,
@@ -70,10 +78,42 @@ pub enum Outcome {
     Finished,
     /// An earlier record of its key is still open.
     OutOfOrder,
+    /// An open transaction acknowledges the record.
+    InTransaction,
+    /// The receipt is damaged, or belongs to another queue.
+    InvalidReceipt,
+}
+
+impl Outcome {
+    /// The name that clients see.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Ok => "ok",
+            Self::LeaseOver => "lease-over",
+            Self::LeaseLost => "lease-lost",
+            Self::Finished => "finished",
+            Self::OutOfOrder => "out-of-order",
+            Self::InTransaction => "in-transaction",
+            Self::InvalidReceipt => "invalid-receipt",
+        }
+    }
+
+    /// The error of a call that needs the outcome [`Outcome::Ok`].
+    pub const fn error(self) -> Option<QueueError> {
+        match self {
+            Self::Ok => None,
+            Self::LeaseOver => Some(QueueError::LeaseOver),
+            Self::LeaseLost => Some(QueueError::LeaseLost),
+            Self::Finished => Some(QueueError::Finished),
+            Self::OutOfOrder => Some(QueueError::OutOfOrder),
+            Self::InTransaction => Some(QueueError::InTransaction),
+            Self::InvalidReceipt => Some(QueueError::InvalidReceipt),
+        }
+    }
 }
 
 /// A record that has to be copied to the dead-letter topic.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeadLetter {
     /// The record.
     pub address: Address,
@@ -88,37 +128,90 @@ pub struct DeadLetter {
 }
 
 impl Queue {
-    /// Takes a verdict. The records of a key are settled in their order.
-    pub fn settle(&mut self, Receipt { address, lease }: Receipt, verdict: Verdict<'_>) -> Outcome {
-        let Some(tried) = self.state.tried.get(&address) else { return Outcome::Finished };
-        if tried.lease != Some(lease) || matches!(tried.stage, Stage::Dying { .. }) {
-            return Outcome::LeaseLost;
-        }
-        if verdict != Verdict::Ack && !matches!(tried.stage, Stage::Leased { .. }) {
-            return Outcome::LeaseOver;
-        }
-        if matches!(verdict, Verdict::Ack | Verdict::Nack { .. } | Verdict::Reject { .. }) && !self.is_next(address) {
+    /// Takes a verdict. `error` is the reason of a failure. The records of a key are settled in their order.
+    pub fn settle(&mut self, receipt: Receipt, verdict: Verdict, error: Option<&str>) -> Outcome {
+        let address = receipt.address;
+        let length_ms = match self.lease_length(receipt) {
+            Ok(length_ms) => length_ms,
+            Err(Outcome::LeaseOver) if verdict == Verdict::Ack => 0,
+            Err(outcome) => return outcome,
+        };
+        if matches!(verdict, Verdict::Ack | Verdict::Nack { .. } | Verdict::Reject) && !self.is_next(address) {
             return Outcome::OutOfOrder;
         }
 
         match verdict {
             Verdict::Ack => self.finish(address, End::Acknowledged),
-            Verdict::Nack { delay_ms, error } => {
+            Verdict::Nack { delay_ms } => {
                 self.emit(Event::Failed { address, is_timeout: false, error: error.map(shortened) });
                 self.retry(address, delay_ms);
             }
-            Verdict::Reject { error } => {
+            Verdict::Reject => {
                 self.emit(Event::Failed { address, is_timeout: false, error: error.map(shortened) });
                 self.take_back(address, Stage::Dying { reason: DeadReason::Rejected });
             }
             Verdict::Extend { lease_ms } => {
-                self.emit(Event::Moved { address, stage: Stage::Leased { length_ms: lease_ms } });
+                self.emit(Event::Moved { address, stage: Stage::Leased { length_ms: lease_ms.unwrap_or(length_ms) } });
             }
-            Verdict::Release => self.take_back(address, Stage::Ready),
+            // A later record of a key has to wait for the first one anyway.
+            Verdict::Postpone { delay_ms } if self.is_next(address) => self.delay(address, delay_ms.into()),
+            Verdict::Unsent if self.is_shared(receipt.lease) => return Outcome::LeaseLost,
+            Verdict::Release | Verdict::Unsent | Verdict::Postpone { .. } => self.take_back(address, Stage::Ready),
             Verdict::Compacted => self.finish(address, End::Compacted),
             Verdict::Lost => self.finish(address, End::Lost),
         }
         Outcome::Ok
+    }
+
+    /// Acknowledges records in the transaction of a producer: all of them, or none. Until [`Queue::unlock`], their
+    /// leases do not end, and no verdict changes them. The call can be repeated.
+    ///
+    /// # Errors
+    /// Why the first such receipt is not under its lease, or not in its turn.
+    pub fn lock(&mut self, receipts: &[Receipt], producer_id: i64) -> Result<(), Outcome> {
+        let mut chosen = BTreeSet::new();
+        let is_own = |address: &Address| self.state.locks.get(address) == Some(&producer_id);
+        for receipt in receipts {
+            match self.lease_length(*receipt) {
+                Err(Outcome::InTransaction) if is_own(&receipt.address) => continue,
+                other => other?,
+            };
+
+            let tried = &self.state.tried[&receipt.address];
+            let held = self.state.lanes.held(tried.lane, 0).map(|held| held.address);
+            let mut earlier = held.take_while(|address| tried.lane.is_key() && *address != receipt.address);
+            if !earlier.all(|address| chosen.contains(&address) || is_own(&address)) {
+                return Err(Outcome::OutOfOrder);
+            }
+            chosen.insert(receipt.address);
+        }
+
+        chosen.into_iter().for_each(|address| self.emit(Event::Locked { address, producer_id: Some(producer_id) }));
+        Ok(())
+    }
+
+    /// Ends the transaction of a producer. After an abort, its records are under their leases again.
+    pub fn unlock(&mut self, producer_id: i64, is_committed: bool) {
+        let locked = self.state.locks.iter().filter(|(_, id)| **id == producer_id);
+        for address in Vec::from_iter(locked.map(|(address, _)| *address)) {
+            if is_committed {
+                self.finish(address, End::Acknowledged);
+            } else {
+                self.emit(Event::Locked { address, producer_id: None });
+            }
+        }
+    }
+
+    /// The length of a receipt's lease, if its record is under that lease and free for a verdict.
+    fn lease_length(&self, Receipt { address, lease }: Receipt) -> Result<u32, Outcome> {
+        let tried = self.state.tried.get(&address).ok_or(Outcome::Finished)?;
+        match tried.stage {
+            _ if tried.lease != Some(lease) => Err(Outcome::LeaseLost),
+            Stage::Dying { .. } => Err(Outcome::LeaseLost),
+            Stage::Ready | Stage::Timed { .. } => Err(Outcome::LeaseOver),
+            Stage::Leased { .. } if self.state.locks.contains_key(&address) => Err(Outcome::InTransaction),
+            Stage::Leased { length_ms } => Ok(length_ms),
+        }
     }
 
     /// Ends leases that have run out. Only the first record of a key gets a failure.
@@ -137,8 +230,8 @@ impl Queue {
 
     /// The records that wait for their copies. Each blocks its key until [`Queue::bury`], unless its header is invalid.
     /// A copy may begin only when the events so far are stored: otherwise another record can get its serial.
-    pub fn dead_letters(&self) -> impl Iterator<Item = DeadLetter> {
-        self.state.dying.iter().filter_map(|(&serial, &address)| {
+    pub fn dead_letters(&self, serials: impl RangeBounds<u64>) -> impl Iterator<Item = DeadLetter> {
+        self.state.dying.range(serials).filter_map(|(&serial, &address)| {
             let tried = &self.state.tried[&address];
             let Stage::Dying { reason } = tried.stage else { return None };
             Some(DeadLetter { address, serial, reason, failures: tried.failures, error: tried.error.clone() })
@@ -153,9 +246,9 @@ impl Queue {
     }
 
     /// The losses that need a dead letter.
-    pub fn losses(&self) -> impl Iterator<Item = (SourceIndex, &Loss)> {
+    pub fn losses(&self) -> impl Iterator<Item = (SourceIndex, SourceId, &Loss)> {
         let sources = self.state.sources().zip(&self.state.sources);
-        sources.map(|((index, _), source)| (index, &source.loss)).filter(|(_, loss)| !loss.numbers.is_empty())
+        sources.map(|((index, id), source)| (index, id, &source.loss)).filter(|(.., loss)| !loss.numbers.is_empty())
     }
 
     /// Notes that a dead letter has reported a loss. More may have been lost meanwhile. The call can be repeated.
@@ -203,6 +296,10 @@ impl Queue {
         let mut chance = DefaultHasher::new();
         (self.seed, tried.serial, tried.failures).hash(&mut chance);
         let delay_ms = delay_ms.unwrap_or_else(|| self.rules.backoff.delay_ms(tried.failures, chance.finish()));
+        self.delay(address, delay_ms);
+    }
+
+    fn delay(&mut self, address: Address, delay_ms: u64) {
         let due = Timestamp::from_millis(self.now.wall.millis().saturating_add_unsigned(delay_ms));
         self.take_back(address, if delay_ms == 0 { Stage::Ready } else { Stage::Timed { due } });
     }

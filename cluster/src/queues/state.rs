@@ -14,12 +14,21 @@ use super::terms::{
     Address, Counts, End, LaneId, Lease, Loss, Mark, SourceId, SourceIndex, Stage, Timer, Totals, Tried,
 };
 
+/// The memory of a tried record, with its indexes.
+const TRIED_BYTES: usize = 500;
+
 #[derive(Debug)]
 pub(super) struct Source {
     pub(super) id: SourceId,
     pub(super) marks: RangeMap<Offset, Mark>,
     pub(super) epoch: LeaderEpoch,
     pub(super) loss: Loss,
+}
+
+impl Source {
+    fn new(id: SourceId) -> Self {
+        Self { id, marks: RangeMap::new(), epoch: LeaderEpoch::ZERO, loss: Loss::default() }
+    }
 }
 
 /// The open records of a queue. A record that was read and has no entry is finished, so an acknowledgement takes no
@@ -32,6 +41,8 @@ pub struct State {
     pub(super) tried: BTreeMap<Address, Tried>,
     /// Those that still have a record.
     pub(super) leases: BTreeMap<u64, Lease>,
+    /// The leased records that open transactions acknowledge, with the ids of their producers.
+    pub(super) locks: BTreeMap<Address, i64>,
     pub(super) next_lease: u64,
     pub(super) next_serial: u64,
     pub(super) totals: Totals,
@@ -92,6 +103,27 @@ impl State {
         marks.find(|(_, mark)| **mark == Mark::Unread).map(|(offsets, _)| offsets.clone())
     }
 
+    /// The offset after the last one that the queue has read, passed or chosen in a source.
+    pub fn known_end(&self, source: SourceIndex) -> Offset {
+        let last = self.sources.get(source.place()).and_then(|source| source.marks.last_range_value());
+        last.map_or(Offset::ZERO, |(offsets, _)| if offsets.end == Offset::MAX { offsets.start } else { offsets.end })
+    }
+
+    /// Whether the queue has begun the lease with this number.
+    pub fn has_granted(&self, lease: u64) -> bool {
+        lease < self.next_lease
+    }
+
+    /// Whether an open transaction acknowledges one of its records.
+    pub fn has_locks(&self) -> bool {
+        !self.locks.is_empty()
+    }
+
+    /// An estimate of its memory in bytes.
+    pub fn memory(&self) -> usize {
+        self.waiting_bytes() + self.tried.len() * TRIED_BYTES
+    }
+
     /// The memory of the records that no worker has had.
     pub(super) fn waiting_bytes(&self) -> usize {
         self.lanes.memory() + self.timers.len() * size_of::<Timer>()
@@ -108,14 +140,7 @@ impl State {
 
     pub(super) fn apply(&mut self, event: &Event) -> Result<(), InvalidEvent> {
         match event {
-            Event::SourceAdded(id) => {
-                self.sources.push(Source {
-                    id: *id,
-                    marks: RangeMap::new(),
-                    epoch: LeaderEpoch::ZERO,
-                    loss: Loss::default(),
-                });
-            }
+            Event::SourceAdded(id) => self.sources.push(Source::new(*id)),
             Event::Marked { source, offsets, mark } => {
                 require(!offsets.is_empty() && offsets.end <= Offset::MAX, "a range is invalid")?;
                 let marks = &mut self.source(*source)?.marks;
@@ -164,6 +189,7 @@ impl State {
                 self.lanes.hold(tried.lane, tried.serial, None);
                 self.unindex(Place::of(&tried));
                 self.drop_if_unused(tried.lease);
+                self.locks.remove(address);
                 self.count(*end, 1);
             }
             Event::Counted { end, count } => self.count(*end, *count),
@@ -172,6 +198,7 @@ impl State {
                 self.next_lease = self.next_lease.max(*next_lease);
                 self.next_serial = self.next_serial.max(*next_serial);
             }
+            Event::Locked { address, producer_id } => self.lock(*address, *producer_id)?,
         }
         Ok(())
     }
@@ -188,6 +215,15 @@ impl State {
     fn count(&mut self, end: End, count: u64) {
         let total = self.totals.entry(end).or_default();
         *total = total.saturating_add(count);
+    }
+
+    fn lock(&mut self, address: Address, producer_id: Option<i64>) -> Result<(), InvalidEvent> {
+        self.tried.get(&address).ok_or(NOT_TRIED)?;
+        match producer_id {
+            Some(producer_id) => self.locks.insert(address, producer_id),
+            None => self.locks.remove(&address),
+        };
+        Ok(())
     }
 
     fn end_timers(&mut self, at: Timestamp, most: usize) {

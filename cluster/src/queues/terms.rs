@@ -151,6 +151,7 @@ pub(super) enum Stage {
 
 /// Why a record becomes a dead letter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum DeadReason {
     /// It has failed `max_deliveries` times.
     Failures,
@@ -158,8 +159,23 @@ pub enum DeadReason {
     Rejected,
     /// It has expired.
     Expired,
-    /// Its due time, expiry or priority cannot be read.
+    /// Its due time, expiry or priority cannot be read, or its delay is longer than its topic allows.
     InvalidHeader,
+    /// The filter takes too long for it.
+    FilterTooExpensive,
+}
+
+impl DeadReason {
+    /// The name in dead letters.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Failures => "failures",
+            Self::Rejected => "rejected",
+            Self::Expired => "expired",
+            Self::InvalidHeader => "invalid-header",
+            Self::FilterTooExpensive => "filter-too-expensive",
+        }
+    }
 }
 
 /// What the records of one receive share.
@@ -179,6 +195,7 @@ pub(super) enum Mark {
 
 /// How a record has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum End {
     /// A worker has done it.
     Acknowledged,
@@ -194,6 +211,24 @@ pub enum End {
     Skipped,
 }
 
+impl End {
+    /// All ends.
+    pub const ALL: [Self; 6] =
+        [Self::Acknowledged, Self::Dead, Self::Expired, Self::Compacted, Self::Lost, Self::Skipped];
+
+    /// The name in metrics.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Acknowledged => "acknowledged",
+            Self::Dead => "dead",
+            Self::Expired => "expired",
+            Self::Compacted => "compacted",
+            Self::Lost => "lost",
+            Self::Skipped => "skipped",
+        }
+    }
+}
+
 /// The number of records with each end.
 pub type Totals = std::collections::BTreeMap<End, u64>;
 
@@ -207,7 +242,7 @@ pub struct Loss {
 }
 
 /// The open records of a queue.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counts {
     /// Those that a worker can get now: one for each free key.
     pub ready: usize,

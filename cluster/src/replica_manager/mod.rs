@@ -30,5 +30,5 @@ mod session;
 mod startup;
 
 pub(crate) use self::capacity::{PlannedPartitions, ReplicaCounts};
-pub(crate) use self::registry::PartitionRegistry;
+pub(crate) use self::registry::{Holds, PartitionRegistry};
 pub use self::roles::RoleChanges;

@@ -3,15 +3,17 @@
 //! Readers look partitions up in a map that is replaced as a whole. Only one task at a time changes the map.
 
 use std::collections::{BTreeMap, HashMap};
+use std::fmt;
 use std::num::NonZeroU32;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use futures_util::future::BoxFuture;
 use tidegate_storage::io::DiskSpace;
 use tidegate_storage::{DiskPool, Store};
-use tidegate_types::{Clock, LeaderEpoch, NodeId, PartitionIndex, TopicId};
+use tidegate_types::{Clock, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId};
 use tokio::sync::{Mutex, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -70,6 +72,18 @@ const STICKY_RECORDS: u32 = 256;
 /// Idle partitions drop expired producer state at this interval.
 const IDLE_PRODUCER_CHECK: Duration = Duration::from_secs(60);
 
+/// The first offset that queues still need, in the partitions of a topic where they need any.
+pub(crate) type Holds = BTreeMap<PartitionIndex, Offset>;
+pub(crate) type AskHolds = Box<dyn Fn(Arc<Topic>) -> BoxFuture<'static, Holds> + Send + Sync>;
+
+pub(super) struct Holders(pub(super) AskHolds);
+
+impl fmt::Debug for Holders {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Holders")
+    }
+}
+
 /// The open partitions and everything that their maintenance needs.
 #[derive(Debug)]
 pub(crate) struct PartitionRegistry {
@@ -90,6 +104,8 @@ pub(crate) struct PartitionRegistry {
     /// Trims, retention and compaction take turns: the checkpoints of all partitions are in shared files, and removing
     /// files loads the disk.
     pub(super) trims: Arc<Semaphore>,
+    /// Whom retention asks.
+    pub(super) holders: OnceLock<Holders>,
     /// The sessions of the nodes that follow partitions of this node.
     pub(super) sessions: FetchSessions,
     /// The leader epoch in which each damaged replica was closed, until it is set aside.
@@ -156,6 +172,7 @@ impl PartitionRegistry {
             unopened: AtomicUsize::new(0),
             planned: parking_lot::Mutex::default(),
             trims,
+            holders: OnceLock::new(),
             sessions: FetchSessions::default(),
             closed_in: parking_lot::Mutex::default(),
             lost: parking_lot::Mutex::new(Some(Vec::new())),

@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::admission::Admission;
 use crate::error::Error;
-use crate::forward::{Leaders, Log};
+use crate::forward::{Leaders, Log, Logs};
 use crate::metadata::image::VersionedImage;
 use crate::standing::Standing;
 
@@ -18,6 +18,7 @@ pub(crate) struct FetchContext {
     /// Counts the bytes that are read into memory.
     pub(crate) in_flight: Admission,
     pub(crate) leaders: Arc<Leaders>,
+    pub(crate) logs: Logs,
     pub(crate) standing: Arc<Standing>,
     /// Cancelled when the node begins to stop.
     pub(crate) draining: CancellationToken,

@@ -214,6 +214,9 @@ pub(crate) struct Write {
     pub(crate) online_since: Option<u64>,
     pub(crate) batches: Vec<PlannedBatch>,
     pub(crate) offsets: Option<PlannedOffsets>,
+    /// The partition of `__queue_state` in which it acknowledges records. Since cluster version 9.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) receipts: Option<PartitionRef>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -248,7 +251,8 @@ impl Write {
     }
 
     pub(super) fn partitions(&self) -> impl Iterator<Item = &PartitionRef> {
-        self.batches.iter().map(|batch| &batch.of).chain(self.offsets.iter().map(|offsets| &offsets.of))
+        let of_coordinators = self.offsets.iter().map(|offsets| &offsets.of).chain(&self.receipts);
+        self.batches.iter().map(|batch| &batch.of).chain(of_coordinators)
     }
 }
 

@@ -18,6 +18,7 @@ use crate::error::{AbortReason, Error};
 use crate::forward::{Leaders, PartitionRef, Retry};
 use crate::groups::{GroupCall, GroupCoordinator, GroupReply, OFFSETS_TOPIC};
 use crate::metadata::quorum::MetadataQuorum;
+use crate::queues::host::{QUEUES_TOPIC, QueueCoordinator, calls as queue_calls};
 
 /// How long the markers of an abort are sent.
 const ABORT_WAIT: Duration = Duration::from_secs(1);
@@ -27,17 +28,25 @@ const ABORT_WAIT: Duration = Duration::from_secs(1);
 pub(crate) struct MarkerSender {
     leaders: Arc<Leaders>,
     groups: Arc<Coordinators<GroupCoordinator>>,
+    queues: Arc<Coordinators<QueueCoordinator>>,
     quorum: Arc<dyn MetadataQuorum>,
     fences: Arc<Mutex<Fences>>,
 }
 
 impl MarkerSender {
     pub(crate) fn new(
-        leaders: Arc<Leaders>,
-        groups: Arc<Coordinators<GroupCoordinator>>,
-        quorum: Arc<dyn MetadataQuorum>,
+        leaders: &Arc<Leaders>,
+        groups: &Arc<Coordinators<GroupCoordinator>>,
+        queues: &Arc<Coordinators<QueueCoordinator>>,
+        quorum: &Arc<dyn MetadataQuorum>,
     ) -> Self {
-        Self { leaders, groups, quorum, fences: Arc::default() }
+        Self {
+            leaders: Arc::clone(leaders),
+            groups: Arc::clone(groups),
+            queues: Arc::clone(queues),
+            quorum: Arc::clone(quorum),
+            fences: Arc::default(),
+        }
     }
 
     /// Notes each fence when it happens, so that it does not count from the next commit.
@@ -72,12 +81,19 @@ impl MarkerSender {
         marker: Marker,
         visible_at: Option<Offset>,
     ) -> Result<MarkerReceipt, Error> {
-        if of.topic.as_str() != OFFSETS_TOPIC {
-            return self.leaders.end_transaction(of, marker, visible_at).await;
-        }
-        // Its coordinator is the only writer of that partition.
-        let reply = self.groups.call_once(of, GroupCall::EndTransaction { marker }).await?;
-        Ok(MarkerReceipt { has_ended: matches!(reply, GroupReply::TransactionEnded(true)), is_visible: true })
+        // A coordinator is the only writer of its partition.
+        let has_ended = match of.topic.as_str() {
+            OFFSETS_TOPIC => {
+                let reply = self.groups.call_once(of, GroupCall::EndTransaction { marker }).await?;
+                matches!(reply, GroupReply::TransactionEnded(true))
+            }
+            QUEUES_TOPIC => {
+                let reply = self.queues.call_once(of, queue_calls::Call::EndTransaction { marker }).await?;
+                matches!(reply, queue_calls::Reply::TransactionEnded(true))
+            }
+            _ => return self.leaders.end_transaction(of, marker, visible_at).await,
+        };
+        Ok(MarkerReceipt { has_ended, is_visible: true })
     }
 
     /// Sends a marker until it is acknowledged, or its topic is deleted. Returns whether the records are visible.

@@ -3,6 +3,7 @@
 import { LiveClient, ProblemError, SocketError } from '../live/index.js';
 import { tokens } from './tokens.js';
 import { type Cases, control, equal, fails, Fixture, next, numbered, range, type Setup, take, values } from './tools.js';
+import { queues } from './queues.js';
 import { transactions } from './transactions.js';
 
 const CASE_MS = 30_000;
@@ -359,7 +360,7 @@ export async function main(setup: Setup): Promise<void> {
     addEventListener('error', (event) => control(setup, 'end', `uncaught: ${event.message}`));
     addEventListener('unhandledrejection', (event) => control(setup, 'end', `unhandled: ${event.reason}`));
   }
-  const common = { ...reading, ...groups, ...sockets, ...producing, ...transactions, ...tokens };
+  const common = { ...reading, ...groups, ...sockets, ...producing, ...transactions, ...queues, ...tokens };
   const all = Object.entries({ ...common, ...(isPage ? pages : {}) });
   const cases = all.filter(([name]) => name.includes(setup.only));
   let passed = 0;

@@ -1,8 +1,9 @@
 // The socket. It opens when a request needs it, pairs answers with requests, and passes other frames to their subscription.
 
 import { LiveError, ProblemError, SocketError } from './errors.js';
-import type { ClientFrame, Limits, NodeFrame, ProducedPart, ProduceResult } from './frames.js';
+import type { ClientFrame, Limits, NodeFrame, ProducedPart, ProduceResult, QueuedRecord } from './frames.js';
 import type { Settings, Socket } from './options.js';
+import { parseValues } from './records.js';
 import { abortable, backoffMs, report } from './retry.js';
 
 /** A subscription on the present socket. */
@@ -12,7 +13,7 @@ export interface Route {
 }
 
 type Settle = { resolve(answer: NodeFrame): void; reject(error: LiveError): void };
-type Request = Settle & { op: string; text: string; results: ProduceResult[]; produced: ProducedPart[] };
+type Request = Settle & { op: string; text: string; results: ProduceResult[]; produced: ProducedPart[]; records: QueuedRecord[] };
 
 /** The backoff begins anew only after a socket has lasted so long. A node may accept each socket and close it at once. */
 const STABLE_MS = 5_000;
@@ -22,7 +23,7 @@ const OVERLOADED = { code: 1013, waitMs: 1_000 };
 const BROKEN = 1006;
 /** The most requests that wait for the socket, besides those of `produce`. */
 const WAITING_MAX = 4_096;
-const ANSWERS = ['ok', 'acked', 'produced', 'begun', 'stepped', 'committed', 'aborted', 'error'];
+const ANSWERS = ['ok', 'acked', 'produced', 'begun', 'stepped', 'committed', 'aborted', 'jobs', 'settled', 'error'];
 
 export const byteLength = (text: string) => new TextEncoder().encode(text).length;
 
@@ -64,7 +65,7 @@ export class Connection {
     const head = JSON.stringify({ ...frame, id });
     const field = frame.op === 'produce' ? 'records' : 'produce';
     const text = records === undefined ? head : `${head.slice(0, -1)},"${field}":${records}}`;
-    const request = { op: frame.op, text, results: [], produced: [] };
+    const request = { op: frame.op, text, results: [], produced: [], records: [] };
     const answer = new Promise<NodeFrame>((resolve, reject) => this.waiting.set(id, { ...request, resolve, reject }));
     this.flush();
     return signal ? abortable(answer, signal).finally(() => this.waiting.delete(id)) : answer;
@@ -203,11 +204,11 @@ export class Connection {
       return this.refused(new ProblemError(frame.problem));
     }
     if ('sub' in frame && frame.sub !== undefined) this.routes.get(frame.sub)?.receive(frame, text);
-    if ('id' in frame && frame.id !== undefined) this.answer(frame.id, frame);
+    if ('id' in frame && frame.id !== undefined) this.answer(frame.id, frame, text);
     this.flush();
   }
 
-  private answer(id: number, frame: NodeFrame): void {
+  private answer(id: number, frame: NodeFrame, text: string): void {
     const request = this.sent.get(id);
     if (!request || !ANSWERS.includes(frame.op)) return;
     if (frame.op === 'produced') {
@@ -216,6 +217,11 @@ export class Connection {
     }
     if (frame.op === 'stepped' || frame.op === 'committed') {
       frame.produced = request.produced = request.produced.concat(frame.produced);
+      if (frame.more) return;
+    }
+    if (frame.op === 'jobs') {
+      parseValues(this.settings, frame.records, text);
+      frame.records = request.records = request.records.concat(frame.records);
       if (frame.more) return;
     }
     this.sent.delete(id);

@@ -3,7 +3,9 @@
 export type Header = { name: string; value?: string; base64?: string };
 type Content = { key?: string; key_base64?: string; headers?: Header[] } & Value;
 type Value = { value?: unknown; text?: string; base64?: string; tombstone?: boolean };
-export type NewRecord = Content & { partition?: number; timestamp?: number };
+/** When queues deliver a record. `deliver_at` is in ms since 1970, and `priority` is from 0 to 9. */
+type Schedule = { delay_ms?: number; deliver_at?: number; ttl_ms?: number; priority?: number };
+export type NewRecord = Content & Schedule & { partition?: number; timestamp?: number };
 export type LiveRecord = Content & { partition: number; offset: number; timestamp: number; omitted?: { bytes: number; href: string } };
 export type Problem = { code: string; status: number; detail: string; retryable: boolean; side_effects: string; request_id: string };
 export type Credit = { records: number; bytes: number };
@@ -59,6 +61,16 @@ type MemberProgress = { sub: number; from_cursor: string; cursor: string };
 export type BeginFields = { timeout_ms?: number; transactional_id?: string; epoch?: number };
 export type ExecuteFields = BeginFields & { idempotency_key?: string };
 
+export type QueueAcks = { name: string; ack: string[] };
+export type ReceiveFields = { lease_ms?: number; worker?: string; encoding?: ReadFields['encoding'] };
+export type Verdicts = {
+  ack?: string[];
+  nack?: { receipt: string; delay_ms?: number; error?: string }[];
+  reject?: { receipt: string; error?: string }[];
+  extend?: { receipt: string }[];
+  release?: string[];
+};
+
 /** The connection adds the `id`, the `records` of `produce`, and the parts of `execute` and `step`. */
 export type ClientFrame =
   | { op: 'hello'; client?: string; max_message_bytes?: number; token?: string }
@@ -70,11 +82,13 @@ export type ClientFrame =
   | { op: 'pause' | 'resume' | 'unsubscribe'; sub: number }
   | { op: 'seek'; sub: number; to: Start }
   | ({ op: 'produce'; topic: string } & ProduceFields)
-  | ({ op: 'execute'; group?: GroupOffsets | MemberProgress } & ExecuteFields)
+  | ({ op: 'execute'; group?: GroupOffsets | MemberProgress; queue?: QueueAcks } & ExecuteFields)
   | ({ op: 'begin' } & BeginFields)
-  | { op: 'step'; transaction_id: string; step: number; group?: GroupOffsets }
+  | { op: 'step'; transaction_id: string; step: number; group?: GroupOffsets; queue?: QueueAcks }
   | { op: 'commit'; transaction_id: string; steps: number }
   | { op: 'abort'; transaction_id: string }
+  | ({ op: 'receive'; queue: string; idempotency_key: string; max_records: number } & ReceiveFields)
+  | ({ op: 'settle'; queue: string } & Verdicts)
   | { op: 'ping' | 'pong' };
 
 type Position = { sub?: number; cursor: string };
@@ -114,6 +128,9 @@ export type Committed = Parts & {
   duplicate: boolean;
 };
 export type Aborted = { op: 'aborted'; id: number; transaction_id: string; reason: string };
+export type QueuedRecord = LiveRecord & { topic: string; id: string; receipt?: string; delivery?: number };
+export type Jobs = { op: 'jobs'; id: number; records: QueuedRecord[]; lease_ms: number; more: boolean };
+export type Settled = { op: 'settled'; id: number; results: { outcome: string }[] };
 export type Limits = { max_frame_bytes: number; in_flight: number };
 
 export type NodeFrame =
@@ -123,6 +140,8 @@ export type NodeFrame =
   | Stepped
   | Committed
   | Aborted
+  | Jobs
+  | Settled
   | { op: 'ready'; limits: Limits }
   | { op: 'ok'; id?: number; sub?: number; cursor?: string }
   | { op: 'acked'; id?: number; sub: number }

@@ -1,4 +1,4 @@
-// The live client of Tidegate for browsers and Node: subscriptions, groups, producing and transactions on one socket.
+// The live client of Tidegate for browsers and Node: subscriptions, groups, queues, producing and transactions on one socket.
 
 import { Connection } from './connection.js';
 import { LiveError } from './errors.js';
@@ -9,17 +9,20 @@ import { type Options, settle } from './options.js';
 import { type ProduceOptions, Producer } from './producer.js';
 import { Subscription } from './subscription.js';
 import { execute, type Step, Transaction } from './transaction.js';
+import { type Handler, type Job, Worker, type WorkOptions } from './worker.js';
 
 export { LiveError, ProblemError, SocketError } from './errors.js';
 export type * from './frames.js';
 export type { Socket } from './options.js';
 export type { TokenSource } from './token.js';
-export type { JoinOptions, Member, Options, ProduceOptions, Step, Subscription, Transaction };
+export { Reject, RetryAfter } from './worker.js';
+export type { Handler, Job, JoinOptions, Member, Options, ProduceOptions, Step, Subscription, Transaction, Worker, WorkOptions };
 
 export class LiveClient {
   private readonly connection: Connection;
   private readonly producer: Producer;
   private readonly feeds = new Set<Feed>();
+  private readonly workers = new Set<Worker>();
 
   /** `url` is the part before `/v1`, such as `https://example.org/events`. The first request opens the socket. */
   constructor(url: string, options: Options = {}) {
@@ -35,6 +38,13 @@ export class LiveClient {
   /** Joins a consumer group. Fails with a problem, or with `timeout`. */
   async join(group: string, options: JoinOptions): Promise<Member> {
     return this.start(new Member(this.connection, group, options, (feed) => this.feeds.delete(feed)));
+  }
+
+  /** Runs a handler for each record of a queue. Await `done` of the result, or its error is an unhandled rejection. */
+  work(queue: string, handler: Handler, options: WorkOptions = {}): Worker {
+    const worker = new Worker(this.connection, queue, handler, options, () => this.workers.delete(worker));
+    this.workers.add(worker);
+    return worker;
   }
 
   /**
@@ -56,10 +66,11 @@ export class LiveClient {
     return new Transaction(this.producer, begun.transaction_id);
   }
 
-  /** Ends all subscriptions, leaves the groups, and closes the socket. Calls without an answer fail with `closed`. */
+  /** Ends all subscriptions and workers, leaves the groups, and closes the socket. Calls without an answer fail with `closed`. */
   async close(): Promise<void> {
     const error = new LiveError('closed', 'the client is closed');
     this.producer.abort(error);
+    for (const worker of this.workers) worker.abandon();
     await Promise.all([...this.feeds].map((feed) => feed.close()));
     this.connection.drop(error);
   }

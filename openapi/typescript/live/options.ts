@@ -17,7 +17,7 @@ export interface Options {
   /** A bearer token, or a function that returns a new one at each call. All tokens must belong to one principal. */
   token?: TokenSource;
   WebSocket?: new (url: string, protocol: string) => Socket;
-  fetch?: (url: string, init: { signal: AbortSignal; headers: Record<string, string> }) => Promise<Response>;
+  fetch?: (url: string, init: { signal: AbortSignal; headers: Record<string, string>; method?: string; body?: string }) => Promise<Response>;
   /** The name of the program, for the node's log. */
   name?: string;
   /** The largest message from the node: 32,768 (the default) to 4 MiB. Larger records are omitted. */

@@ -24,7 +24,9 @@ export async function fetchOmitted(settings: Settings, frame: Records, encoding:
   }
 }
 
-async function fetchRecords(settings: Settings, url: string, signal: AbortSignal): Promise<LiveRecord[]> {
+type Post = { body: string; key: string };
+
+export async function fetchRecords(settings: Settings, url: string, signal: AbortSignal, post?: Post): Promise<LiveRecord[]> {
   const { fetch, timeoutMs, tokens } = settings;
   const known = tokens.present;
   const token = known ?? (await abortable(tokens.renew(), signal));
@@ -34,7 +36,11 @@ async function fetchRecords(settings: Settings, url: string, signal: AbortSignal
   signal.addEventListener('abort', abort);
   let response: Response, text: string;
   try {
-    response = await fetch(url, { signal: attempt.signal, headers: token ? { authorization: `Bearer ${token}` } : {} });
+    const headers = {
+      ...(token && { authorization: `Bearer ${token}` }),
+      ...(post && { 'content-type': 'application/json', 'idempotency-key': post.key }),
+    };
+    response = await fetch(url, { signal: attempt.signal, headers, ...(post && { method: 'POST', body: post.body }) });
     text = await response.text();
   } catch (cause) {
     throw new LiveError('fetch-failed', url, true, { cause });

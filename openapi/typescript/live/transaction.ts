@@ -4,15 +4,15 @@ import type * as Frames from './frames.js';
 import type { Producer } from './producer.js';
 import { randomId } from './retry.js';
 
-/** Records for any topics, and the offsets of a group without members. */
-export type Step = { produce?: Frames.Part[]; group?: Frames.GroupOffsets };
+/** Records for any topics, the offsets of a group without members, and the receipts of a queue. */
+export type Step = { produce?: Frames.Part[]; group?: Frames.GroupOffsets; queue?: Frames.QueueAcks };
 
 /** No topic has this name, or begins with it. */
 const QUEUE = '#';
 
-export function execute(producer: Producer, { produce, group }: Step, fields: Frames.ExecuteFields) {
+export function execute(producer: Producer, { produce, group, queue }: Step, fields: Frames.ExecuteFields) {
   const idempotency_key = fields.idempotency_key ?? randomId();
-  return write<Frames.Committed>(producer, { ...fields, op: 'execute', group, idempotency_key }, QUEUE, produce);
+  return write<Frames.Committed>(producer, { ...fields, op: 'execute', group, queue, idempotency_key }, QUEUE, produce);
 }
 
 /** A long transaction. Its calls run in order. If the socket ends before the commit, the node aborts it. */
@@ -22,8 +22,8 @@ export class Transaction {
   constructor(private readonly producer: Producer, readonly id: string) {}
 
   /** Writes the next step. A failed step counts too, so the commit cannot leave it out. */
-  async step({ produce, group }: Step): Promise<Frames.ProducedPart[]> {
-    const frame = { op: 'step', transaction_id: this.id, step: this.steps++, group } as const;
+  async step({ produce, group, queue }: Step): Promise<Frames.ProducedPart[]> {
+    const frame = { op: 'step', transaction_id: this.id, step: this.steps++, group, queue } as const;
     return (await write<Frames.Stepped>(this.producer, frame, QUEUE + this.id, produce)).produced;
   }
 

@@ -104,7 +104,7 @@ fn begin_series() {
 
 /// Returns the function that renders `/metrics`.
 pub fn render(handle: PrometheusHandle) -> RenderMetrics {
-    Arc::new(move |broker, groups| page::text(&handle, broker, groups))
+    Arc::new(move |broker, groups, queues| page::text(&handle, broker, groups, queues))
 }
 
 /// Aggregates histograms regularly, until it is cancelled.

@@ -8,7 +8,8 @@ use std::collections::HashSet;
 use std::fmt::{Display, Write as _};
 
 use metrics_exporter_prometheus::PrometheusHandle;
-use tidegate_cluster::{Gateway, GroupLag, GroupStats, TopicStats};
+use tidegate_cluster::queues::End;
+use tidegate_cluster::{Gateway, GroupLag, GroupStats, QueueFigures, QueueOverview, TopicStats};
 use tidegate_types::metric;
 
 use super::process;
@@ -17,9 +18,16 @@ use super::process;
 const TOPICS_MAX: usize = 1_000;
 /// The most partitions with series of their own, two for each.
 const PARTITIONS_MAX: usize = 2_000;
+/// The most queues with series of their own, 15 for each.
+const QUEUES_MAX: usize = 1_000;
 
 /// Writes the page. There is no broker while the node starts.
-pub(super) fn text(recorder: &PrometheusHandle, broker: Option<&Gateway>, groups: &GroupStats) -> String {
+pub(super) fn text(
+    recorder: &PrometheusHandle,
+    broker: Option<&Gateway>,
+    groups: &GroupStats,
+    queues: &[QueueOverview],
+) -> String {
     if let Some(broker) = broker {
         broker.show_health();
     }
@@ -30,18 +38,25 @@ pub(super) fn text(recorder: &PrometheusHandle, broker: Option<&Gateway>, groups
     metrics::gauge!("tidegate_in_flight_bytes").set(count(broker.map_or(0, |broker| broker.in_flight().used())));
     metrics::gauge!("tidegate_unlisted_topics").set(count(unlisted.len()));
     metrics::gauge!("tidegate_unlisted_groups").set(count(groups.unlisted));
+    metrics::gauge!("tidegate_unlisted_queues").set(count(queues.len().saturating_sub(QUEUES_MAX)));
     metrics::gauge!("tidegate_unlisted_partitions")
         .set(count(partitions(&topics) - partitions(listed).min(PARTITIONS_MAX)));
 
     let mut page = Page(recorder.render());
     page.topics(listed);
     page.groups(&groups.listed);
+    page.queues(queues);
     page.family("tidegate_build_info", [(format!("version=\"{}\"", env!("CARGO_PKG_VERSION")), 1)]);
     for (name, value) in process::read() {
         page.family(name, [(String::new(), value)]);
     }
     page.complete();
     page.0
+}
+
+/// The name of a group or a queue can have any character but control characters.
+fn escaped(name: &str) -> String {
+    name.replace('\\', "\\\\").replace('"', "\\\"")
 }
 
 /// A page in Prometheus' text format.
@@ -90,12 +105,42 @@ impl Page {
     }
 
     fn groups(&mut self, groups: &[GroupLag]) {
-        // A group's name can have any character but control characters.
-        let escaped = |name: &str| name.replace('\\', "\\\\").replace('"', "\\\"");
         let labels = |lag: &GroupLag| format!("group=\"{}\",topic=\"{}\"", escaped(lag.group.as_str()), lag.topic);
         self.family("tidegate_group_lag_records", groups.iter().map(|lag| (labels(lag), lag.records)));
         let ages = groups.iter().filter_map(|lag| Some((labels(lag), lag.age?.as_secs_f64())));
         self.family("tidegate_group_lag_seconds", ages);
+    }
+
+    fn queues(&mut self, queues: &[QueueOverview]) {
+        let label = |overview: &QueueOverview| format!("queue=\"{}\"", escaped(overview.queue.name.as_str()));
+        let listed =
+            Vec::from_iter(queues.iter().take(QUEUES_MAX).filter_map(|it| Some((label(it), it.figures.as_ref()?))));
+
+        let open = listed.iter().flat_map(|(queue, QueueFigures { counts, unread, dead, .. })| {
+            let states = [
+                ("unread", *unread),
+                ("ready", counts.ready as u64),
+                ("waiting", counts.waiting as u64),
+                ("timed", counts.timed as u64),
+                ("leased", counts.leased as u64),
+                ("dying", counts.dying as u64),
+                ("dead", *dead),
+            ];
+            states.map(|(state, count)| (format!("{queue},state=\"{state}\""), count))
+        });
+        self.family("tidegate_queue_records", open);
+
+        let ended = listed.iter().flat_map(|(queue, figures)| {
+            End::ALL.map(|end| {
+                (format!("{queue},end=\"{}\"", end.as_str()), figures.totals.get(&end).copied().unwrap_or(0))
+            })
+        });
+        self.family("tidegate_queue_ended_records_total", ended);
+
+        let ages = listed.iter().map(|(queue, it)| (queue.clone(), it.oldest_ready.unwrap_or_default().as_secs_f64()));
+        self.family("tidegate_queue_oldest_ready_seconds", ages);
+        let stalled = listed.iter().map(|(queue, it)| (queue.clone(), u8::from(!it.stalls.is_empty())));
+        self.family("tidegate_queue_stalled", stalled);
     }
 
     /// Adds the heads of missing families.

@@ -19,6 +19,7 @@
 //! | 12 metadata: producer | name (UTF-8, not empty) | opaque |
 //! | 13 metadata: account | name (opaque, not empty) | opaque |
 //! | 14 stamps | – | opaque |
+//! | 15 metadata: queue | name (UTF-8, not empty) | opaque |
 
 use tidegate_types::{NodeId, TopicId};
 use uuid::Uuid;
@@ -41,6 +42,7 @@ pub(super) enum KeyKind {
     MetadataProducer = 12,
     MetadataAccount = 13,
     Stamps = 14,
+    MetadataQueue = 15,
 }
 
 impl KeyKind {
@@ -71,9 +73,10 @@ pub(super) fn log_index(key: &[u8]) -> Option<u64> {
 /// The first key after all log entries.
 pub(super) const LOG_END: [u8; 1] = [KeyKind::LogEntry.ordinal() + 1];
 /// The ranges of keys of the metadata. Each range has its first key and the first key after it.
-pub(super) const METADATA: [([u8; 1], [u8; 1]); 2] = [
+pub(super) const METADATA: [([u8; 1], [u8; 1]); 3] = [
     ([KeyKind::MetadataCluster.ordinal()], [KeyKind::MetadataTopic.ordinal() + 1]),
     ([KeyKind::MetadataProducer.ordinal()], [KeyKind::MetadataAccount.ordinal() + 1]),
+    ([KeyKind::MetadataQueue.ordinal()], [KeyKind::MetadataQueue.ordinal() + 1]),
 ];
 
 const _: () = assert!(KeyKind::MetadataCluster.ordinal() < KeyKind::MetadataNode.ordinal());
@@ -92,6 +95,8 @@ pub enum MetadataKey {
     Producer(String),
     /// A user, a token, some ACLs or a quota.
     Account(Vec<u8>),
+    /// The definition of a queue.
+    Queue(String),
 }
 
 impl MetadataKey {
@@ -102,12 +107,14 @@ impl MetadataKey {
             Self::Topic(id) => [KeyKind::MetadataTopic.only().as_slice(), id.get().as_bytes()].concat(),
             Self::Producer(name) => [KeyKind::MetadataProducer.only().as_slice(), name.as_bytes()].concat(),
             Self::Account(name) => [KeyKind::MetadataAccount.only().as_slice(), name].concat(),
+            Self::Queue(name) => [KeyKind::MetadataQueue.only().as_slice(), name.as_bytes()].concat(),
         }
     }
 
     /// `None` if `key` does not belong to the metadata.
     pub(super) fn decode(key: &[u8]) -> Option<Self> {
         let (kind, rest) = key.split_first()?;
+        let name = || std::str::from_utf8(rest).ok().filter(|name| !name.is_empty()).map(str::to_owned);
         if *kind == KeyKind::MetadataCluster.ordinal() && rest.is_empty() {
             Some(Self::Cluster)
         } else if *kind == KeyKind::MetadataNode.ordinal() {
@@ -115,7 +122,9 @@ impl MetadataKey {
         } else if *kind == KeyKind::MetadataTopic.ordinal() {
             Some(Self::Topic(TopicId::new(Uuid::from_slice(rest).ok()?)))
         } else if *kind == KeyKind::MetadataProducer.ordinal() {
-            Some(Self::Producer(std::str::from_utf8(rest).ok().filter(|name| !name.is_empty())?.to_owned()))
+            name().map(Self::Producer)
+        } else if *kind == KeyKind::MetadataQueue.ordinal() {
+            name().map(Self::Queue)
         } else if *kind == KeyKind::MetadataAccount.ordinal() && !rest.is_empty() {
             Some(Self::Account(rest.to_vec()))
         } else {
@@ -154,7 +163,8 @@ mod tests {
             [9, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 5]
         );
         assert_eq!(MetadataKey::Producer("ab".to_owned()).encode(), [12, b'a', b'b']);
-        assert_eq!(METADATA, [([7], [10]), ([12], [14])]);
+        assert_eq!(METADATA, [([7], [10]), ([12], [14]), ([15], [16])]);
+        assert_eq!(MetadataKey::Queue("q".to_owned()).encode(), [15, b'q']);
         assert_eq!(MetadataKey::Account(vec![1, 2]).encode(), [13, 1, 2]);
         assert_eq!(KeyKind::SnapshotHeader.only(), [10]);
         assert_eq!(KeyKind::SnapshotData.only(), [11]);
@@ -182,7 +192,7 @@ mod tests {
             let topic = MetadataKey::Topic(TopicId::new(Uuid::from_u128(topic)));
             let keys =
                 [MetadataKey::Cluster, MetadataKey::Node(NodeId::new(a)), topic, named, MetadataKey::Account(vec![0])];
-            for key in keys {
+            for key in keys.into_iter().chain([MetadataKey::Queue(format!("q{a}"))]) {
                 let encoded = key.encode();
                 let is_in = |(from, to): &([u8; 1], [u8; 1])| {
                     encoded.as_slice() >= from.as_slice() && encoded.as_slice() < to.as_slice()

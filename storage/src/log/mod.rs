@@ -50,7 +50,7 @@ pub use config::LogConfig;
 #[cfg(test)]
 pub(crate) use detached_sync::DetachedSync;
 pub use replace_segments::ReplacedSegments;
-pub use retention::{ExpiredSegments, RetentionPolicy};
+pub use retention::{ExpiredSegments, RetentionHold, RetentionPolicy};
 pub use trim::RemovedSegments;
 pub(crate) use trim::without_trimmed;
 

@@ -3,7 +3,7 @@
 //!
 //! A segment is deleted
 //! - if it ends before the log start, which a trim has raised,
-//! - or if its last append came more than `retention.ms` ago,
+//! - or if its last append came more than `retention.ms` ago, or longer ago by a [`RetentionHold`],
 //! - or if the log has at least `retention.bytes` without it,
 //!
 //! but never if the segment before it stays, or if it reaches beyond the high watermark.
@@ -29,6 +29,17 @@ pub struct RetentionPolicy {
     pub ms: Option<i64>,
     /// How many bytes of the newest records are always kept (`retention.bytes`); `None` means no limit.
     pub bytes: Option<u64>,
+    /// The records that are kept for longer than `ms`.
+    pub hold: Option<RetentionHold>,
+}
+
+/// Records that a reader still needs. `retention.bytes` deletes them all the same.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RetentionHold {
+    /// The first of them.
+    pub from: Offset,
+    /// The time that is added to `retention.ms`.
+    pub ms: i64,
 }
 
 /// A topic without `delete` in its cleanup policy has no limits.
@@ -37,14 +48,16 @@ impl From<&TopicConfig> for RetentionPolicy {
         if !config.cleanup_policy.delete {
             return Self::default();
         }
-        Self { ms: config.retention_ms, bytes: config.retention_bytes }
+        Self { ms: config.retention_ms, bytes: config.retention_bytes, hold: None }
     }
 }
 
 impl RetentionPolicy {
-    fn is_too_old(&self, segment: &SegmentAge, now: Timestamp) -> bool {
+    /// `end` is the offset after the segment.
+    fn is_too_old(&self, segment: &SegmentAge, end: Offset, now: Timestamp) -> bool {
+        let longer = self.hold.filter(|hold| hold.from < end).map_or(0, |hold| hold.ms);
         segment.last_arrival > i64::MIN
-            && self.ms.is_some_and(|ms| now.millis().saturating_sub(segment.last_arrival) > ms)
+            && self.ms.is_some_and(|ms| now.millis().saturating_sub(segment.last_arrival) > ms.saturating_add(longer))
     }
 
     fn is_too_much(&self, left: u64) -> bool {
@@ -108,7 +121,7 @@ fn select(log: &RetentionInput, policy: &RetentionPolicy, now: Timestamp) -> Opt
             break;
         } else if end <= log.log_start {
             &mut expired.trimmed
-        } else if policy.is_too_old(segment, now) {
+        } else if policy.is_too_old(segment, end, now) {
             &mut expired.by_age
         } else if policy.is_too_much(left - segment.bytes) {
             &mut expired.by_size
@@ -120,7 +133,7 @@ fn select(log: &RetentionInput, policy: &RetentionPolicy, now: Timestamp) -> Opt
         expired.bytes += segment.bytes;
         expired.start = expired.start.max(end);
     }
-    let all_too_old = log.segments.iter().all(|segment| policy.is_too_old(segment, now));
+    let all_too_old = log.segments.iter().all(|segment| policy.is_too_old(segment, log.log_end, now));
     if expired.segments() == sealed.len() && all_too_old && active.bytes > 0 && log.log_end <= log.high_watermark {
         expired.rolls = true;
         expired.by_age += 1;
@@ -225,8 +238,8 @@ mod tests {
     /// The limits of size and age are exact to the byte and to the millisecond.
     #[test]
     fn the_rules_are_exact() {
-        let ms = |ms| RetentionPolicy { ms: Some(ms), bytes: None };
-        let bytes = |bytes| RetentionPolicy { ms: None, bytes: Some(bytes) };
+        let ms = |ms| RetentionPolicy { ms: Some(ms), bytes: None, hold: None };
+        let bytes = |bytes| RetentionPolicy { ms: None, bytes: Some(bytes), hold: None };
         let three = [(100, 100), (100, 200), (100, 300)];
         for (segments, policy, gone) in [
             (&three[..], RetentionPolicy::default(), None),
@@ -240,11 +253,15 @@ mod tests {
             (&three, bytes(101), Some((10, 100, (0, 0, 1), false))),
             // The active segment never goes by size.
             (&three, bytes(0), Some((20, 200, (0, 0, 2), false))),
-            (&three, RetentionPolicy { ms: Some(899), bytes: Some(100) }, Some((20, 200, (0, 1, 1), false))),
+            (
+                &three,
+                RetentionPolicy { ms: Some(899), bytes: Some(100), hold: None },
+                Some((20, 200, (0, 1, 1), false)),
+            ),
             // Each segment may go by one of the rules, but not all are too old: the active one stays.
             (
                 &[(100, 900), (100, 100)],
-                RetentionPolicy { ms: Some(500), bytes: Some(0) },
+                RetentionPolicy { ms: Some(500), bytes: Some(0), hold: None },
                 Some((10, 100, (0, 0, 1), false)),
             ),
             // A segment stays if the one before it stays.
@@ -270,7 +287,7 @@ mod tests {
     /// Segments above the high watermark stay. Segments below the log start go without any rule.
     #[test]
     fn log_start_and_high_watermark_are_respected() {
-        let all = RetentionPolicy { ms: Some(0), bytes: Some(0) };
+        let all = RetentionPolicy { ms: Some(0), bytes: Some(0), hold: None };
         for (start, high_watermark, policy, gone) in [
             (0, 30, all, Some((30, 300, (0, 3, 0), true))),
             (0, 29, all, Some((20, 200, (0, 2, 0), false))),
@@ -294,6 +311,25 @@ mod tests {
         }
     }
 
+    /// A hold keeps the segments from its offset on, for its time, and not against `retention.bytes`.
+    #[test]
+    fn a_hold_keeps_old_segments() {
+        let log = log_of(&[(100, 0), (100, 500), (100, 600)]);
+        for (from, ms, bytes, start) in [
+            (0, 5_000, None, None),
+            (9, 5_000, None, None),
+            (10, 5_000, None, Some(10)),
+            (29, 5_000, None, Some(20)),
+            (30, 5_000, None, Some(30)),
+            (0, 600, None, Some(10)),
+            (0, i64::MAX, Some(100), Some(20)),
+        ] {
+            let policy = RetentionPolicy { ms: Some(1), bytes, hold: Some(RetentionHold { from: offset(from), ms }) };
+            let expired = select(&log, &policy, Timestamp::from_millis(NOW));
+            assert_eq!(expired.map(|expired| expired.start.get()), start, "{policy:?}");
+        }
+    }
+
     /// Retention applies only to topics with `delete` in their cleanup policy.
     #[test]
     fn compacted_topics_have_no_limits() {
@@ -304,7 +340,7 @@ mod tests {
         };
         assert_eq!(policy("compact"), RetentionPolicy::default());
         for cleanup in ["delete", "compact,delete"] {
-            assert_eq!(policy(cleanup), RetentionPolicy { ms: Some(7), bytes: Some(5) });
+            assert_eq!(policy(cleanup), RetentionPolicy { ms: Some(7), bytes: Some(5), hold: None });
         }
     }
 
@@ -366,7 +402,7 @@ mod tests {
             bytes in proptest::option::of(0_u64..200),
             now in 0_i64..1_200,
         ) {
-            let policy = RetentionPolicy { ms, bytes };
+            let policy = RetentionPolicy { ms, bytes, hold: None };
             let expired = select(&log, &policy, Timestamp::from_millis(now));
             let gone = expected_count(&log, &policy, now);
             prop_assert_eq!(expired.map_or(0, |e| e.segments()), gone);

@@ -3,6 +3,7 @@ import java.util.*;
 import java.util.concurrent.*;
 import org.apache.kafka.clients.admin.*;
 import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.errors.TopicExistsException;
 import org.apache.kafka.tools.*;
 
@@ -21,6 +22,14 @@ public class KafkaTools {
         switch (name) {
             case "ProducerPerformance" -> ProducerPerformance.main(arguments);
             case "ConsumerPerformance" -> ConsumerPerformance.main(arguments);
+            case "ShareConsumerPerformance" -> ShareConsumerPerformance.main(arguments);
+            case "share-from-start" -> {
+                var group = new ConfigResource(ConfigResource.Type.GROUP, arguments[1]);
+                var set = new AlterConfigOp(new ConfigEntry("share.auto.offset.reset", "earliest"), AlterConfigOp.OpType.SET);
+                try (var admin = Admin.create(Map.<String, Object>of("bootstrap.servers", arguments[0]))) {
+                    admin.incrementalAlterConfigs(Map.of(group, List.of(set))).all().get();
+                }
+            }
             case "EndToEndLatency" -> {
                 // Its main method would end the process.
                 var execute = EndToEndLatency.class.getDeclaredMethod("execute", String[].class);

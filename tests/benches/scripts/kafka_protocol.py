@@ -208,4 +208,5 @@ def main():
                 compare(tools, steps, servers, case, options.rounds, JVM_WARM_UP_SECONDS / (9 if number else 1))
 
 
-main()
+if __name__ == "__main__":
+    main()

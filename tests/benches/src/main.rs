@@ -14,6 +14,7 @@
 //! | [`remembering`] | many keys and producers |
 //! | [`machine`], [`report`] | what the figures stand beside, and how they are told |
 //! | [`groups`], [`live`] | `make bench WHAT=groups` and `make bench WHAT=live` |
+//! | [`queues`] | the workers of `make bench WHAT=queues` |
 
 #![expect(clippy::print_stdout, reason = "it prints figures")]
 
@@ -25,6 +26,7 @@ mod live;
 mod load;
 mod machine;
 mod peers;
+mod queues;
 mod remembering;
 mod report;
 mod row;
@@ -95,6 +97,7 @@ fn main() -> ExitCode {
         Some("bare") => bare::serve(),
         Some("groups") => groups::run(arguments.nth(1)),
         Some("live") => live::run(arguments.skip(1).collect()),
+        Some("queue-round") => queues::run(&Vec::from_iter(arguments.skip(1))),
         _ => Arguments::parse(arguments).and_then(run),
     };
     match outcome {

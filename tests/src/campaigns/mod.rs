@@ -7,9 +7,11 @@
 //! | [`churn`] | members of a group that come and go |
 //! | [`failover`] | nodes of a cluster that fail again and again while clients write |
 //! | [`histories`] | writers and readers on all nodes during faults, and the anomalies in what they saw |
+//! | [`queues`] | queues with real data, with millions of records, and with an endpoint that is down |
 
 pub mod bank;
 pub mod chaos;
 pub mod churn;
 pub mod failover;
 pub mod histories;
+pub mod queues;

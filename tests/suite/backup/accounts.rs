@@ -165,8 +165,8 @@ fn missing_rights_are_named() {
     let user = node.admin.user("cron", &["allow describe cluster", "allow read topic *"]).unwrap();
     let vault = Vault::new();
 
-    vault.expect(&user, "create -q", 0, "not in the backup: the groups that the caller may not describe");
-    vault.expect(&node.admin, "restore", 0, "not restored: the groups that the caller may not describe");
+    vault.expect(&user, "create -q", 0, "not in the backup: the groups and queues that the caller may not describe");
+    vault.expect(&node.admin, "restore", 0, "not restored: the groups and queues that the caller may not describe");
 }
 
 /// The groups of all users do not count for the share of the administrator who restores them.

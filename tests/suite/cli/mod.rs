@@ -6,6 +6,7 @@ mod coverage;
 mod endings;
 mod others;
 mod produce;
+mod queues;
 pub(crate) mod records;
 mod security;
 pub(crate) mod terminal;

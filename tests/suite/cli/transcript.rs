@@ -63,6 +63,14 @@ fn without_ages(text: String) -> String {
     text.lines().flat_map(|line| [&line[..column.len()], "  AGE\n"]).collect()
 }
 
+/// Masks the secrets that sign pushes.
+fn without_secrets(text: &str) -> String {
+    let is_base64 = |c: char| c.is_ascii_alphanumeric() || "+/=".contains(c);
+    let mut parts = text.split("whsec_");
+    let first = parts.next().unwrap_or_default().to_owned();
+    parts.fold(first, |masked, part| masked + "whsec_SECRET" + part.trim_start_matches(is_base64))
+}
+
 /// Masks tokens, their ids and their times. Returns the first id, too.
 fn without_credentials(text: &str) -> (String, Option<&str>) {
     let is_part = |c: char| c.is_ascii_alphanumeric() || "_-:.".contains(c);
@@ -78,6 +86,8 @@ fn without_credentials(text: &str) -> (String, Option<&str>) {
             13 if word.bytes().all(|b| b.is_ascii_digit()) => "1795244400000",
             24 if word.starts_with("20") && word.ends_with('Z') => "2026-11-21T07:00:00.000Z",
             4.. if word.starts_with("tg_") => "tg_SECRET",
+            // The id of a record in a queue begins with a hash.
+            20.. if word.as_bytes()[..16].iter().all(u8::is_ascii_hexdigit) && word.as_bytes()[16] == b'-' => "ID",
             _ => word,
         });
         masked.push_str(end);
@@ -127,7 +137,7 @@ impl Scene<'_> {
             if ran.code != Some(0) {
                 writeln!(said, "[{}]", ran.code.map_or_else(|| "signal".to_owned(), |code| code.to_string())).unwrap();
             }
-            let said = self.names.iter().fold(said, |said, (name, real)| said.replace(real, name));
+            let said = self.names.iter().fold(without_secrets(&said), |said, (name, real)| said.replace(real, name));
             let (said, id) = if has_credentials { without_credentials(&said) } else { (said.clone(), None) };
             last_id = id.map_or(last_id, str::to_owned);
             text.push_str(&if self.measures { without_numbers(&said) } else { masked(&said) });
@@ -140,7 +150,7 @@ impl Scene<'_> {
     pub(super) fn check(&self, name: &str) {
         let path = root().join("tests/suite/cli").join(name);
         let recorded = std::fs::read_to_string(&path).unwrap();
-        let now = self.replay(&recorded, matches!(name, "security.txt" | "transactions.txt"));
+        let now = self.replay(&recorded, matches!(name, "security.txt" | "transactions.txt" | "queues.txt"));
         if std::env::var_os("UPDATE").is_some() {
             return std::fs::write(&path, &now).unwrap();
         }

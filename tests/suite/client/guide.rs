@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use tidegate_client::queue::{Job, QueueSettings, Verdict};
 use tidegate_client::{
     Client, ConsumerConfig, Error, Fetch, NewRecord, NewTopic, OAuthClient, ProduceOptions, ProducerConfig,
     RequestHeaders, Step, Token, TokenSource, TransactionOptions, Until,
@@ -138,6 +139,17 @@ async fn shared_work(client: &Client) -> Result<usize, Box<dyn std::error::Error
     Ok(count)
 }
 
+async fn queue_work(client: &Client) -> Outcome {
+    client.ensure_queue("mail", &QueueSettings::reading(["invoices"])).await?;
+    let is_done = tokio::sync::Notify::new();
+    let handler = async |job: Job| {
+        is_done.notify_one();
+        Verdict::of(std::str::from_utf8(job.record.value.as_bytes().unwrap_or_default()))
+    };
+    client.queue_worker("mail").concurrency(8).run(&handler, is_done.notified()).await?;
+    Ok(())
+}
+
 async fn transactions(client: &Client) -> Outcome {
     client.create_topic("invoices", &NewTopic::default()).await?;
     let step = Step::new().produce("orders", [NewRecord::text("paid").key("order-7")]);
@@ -172,6 +184,7 @@ async fn the_code_works() {
     assert_eq!(many_records_out(&client).await.unwrap(), 1 + 1 + 1_000 + 100);
     assert_eq!(shared_work(&client).await.unwrap(), 1 + 1 + 1_000 + 100);
     transactions(&client).await.unwrap();
+    queue_work(&client).await.unwrap();
     node.stop().await.unwrap();
 }
 

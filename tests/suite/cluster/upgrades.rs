@@ -173,6 +173,21 @@ fn a_directory_of_cluster_version_8_is_opened() {
     assert_eq!(metadata.brokers[0].port, i32::from(nodes.at.kafka(1).port()));
 }
 
+/// A directory of cluster version 9 has a queue with records in each state. A receipt of that time still counts.
+#[test]
+fn a_directory_of_cluster_version_9_is_opened() {
+    let mut nodes = Nodes::new(1).unwrap();
+    copy_directory(&fixture("data-directory-9"), &nodes.data(1));
+    nodes.start_all().unwrap();
+
+    let status = must(&nodes, 1, "GET", "/v1/queues/q", &Value::Null)["status"].take();
+    let counts = ["ready", "waiting", "timed", "leased", "dead"].map(|state| status[state].as_u64().unwrap());
+    assert_eq!((counts, &status["totals"]["acknowledged"]), ([1, 1, 1, 1, 1], &json!(1)));
+    let next = must(&nodes, 1, "POST", "/v1/queues/q/receive", &json!({"ack": ["AQACAEYyEKnLikOl"], "max_records": 9}));
+    assert_eq!(next["results"][0]["outcome"], "ok");
+    assert_eq!(Vec::from_iter(next["records"].as_array().unwrap().iter().map(|it| &it["value"])), ["ready", "waiting"]);
+}
+
 /// Waits until a node returns these values for the topic `t`.
 fn reads(nodes: &Nodes, node: u8, expected: &[&str]) {
     let has_them = |page: &Value| page["records"].as_array().unwrap().iter().map(|it| &it["value"]).eq(expected);
@@ -267,15 +282,38 @@ fn kafkas_clients_wait_for_the_finalized_upgrade() {
     finalize_and_use_version_8(&nodes);
 }
 
-/// Chooses the program of the next starts. The previous one has no Kafka listener.
-fn use_program(nodes: &mut Nodes, program: &Path) {
-    let at = nodes.at;
-    let is_current = program == binary().unwrap();
-    for node in nodes.ids() {
-        let kafka = if is_current { format!(",KAFKA://{}", at.kafka(node)) } else { String::new() };
-        nodes.set(node, "listeners", &format!("CLIENT://{},PEER://{}{kafka}", at.client(node), at.peer(node)));
+/// Commands that need cluster version 9.
+const COMMANDS_OF_VERSION_9: [&str; 3] = [
+    "queue create q -t t",
+    "cluster config set push.allowed.networks=10.0.0.0/8",
+    "topic create held --config queue.hold.ms=1",
+];
+
+fn refuses_version_9(nodes: &Nodes, node: u8) {
+    for words in COMMANDS_OF_VERSION_9 {
+        let (_, said) = command(nodes, node, words);
+        assert!(said.contains("version 9; run") && said.contains("cluster-change-refused"), "{words}: {said}");
     }
-    program.clone_into(&mut nodes.program);
+    assert_eq!(must(nodes, node, "GET", "/v1/queues", &Value::Null)["items"], json!([]));
+}
+
+fn finalize_and_use_version_9(nodes: &Nodes) {
+    for words in ["cluster upgrade finalize"].into_iter().chain(COMMANDS_OF_VERSION_9) {
+        let (code, said) = command(nodes, 1, words);
+        assert_eq!(code, 0, "{words}: {said}");
+    }
+    assert_eq!(must(nodes, 1, "POST", "/v1/queues/q/receive", &json!({}))["records"][0]["offset"], 0);
+}
+
+/// Queues are refused with the command that enables them. After it, they work without a restart.
+#[test]
+fn queues_wait_for_the_finalized_upgrade() {
+    let mut nodes = Nodes::new(1).unwrap();
+    copy_directory(&fixture("data-directory-8"), &nodes.data(1));
+    nodes.start_all().unwrap();
+
+    refuses_version_9(&nodes, 1);
+    finalize_and_use_version_9(&nodes);
 }
 
 /// Each node reads the only record of `t` in several ways, whichever program leads the partition.
@@ -309,7 +347,7 @@ fn the_previous_program_works_beside_this_one() {
     let previous = PathBuf::from(std::env::var_os("PREVIOUS").expect("PREVIOUS is the path of an earlier `tidegate`"));
     let mut nodes = Nodes::new(3).unwrap();
     let current = binary().unwrap();
-    use_program(&mut nodes, &previous);
+    nodes.program.clone_from(&previous);
     nodes.start_all().unwrap();
     let (_, plan) = command(&nodes, 1, "cluster upgrade plan");
     let version = Versions::SUPPORTED.max - 1;
@@ -321,7 +359,7 @@ fn the_previous_program_works_beside_this_one() {
     place(&nodes, "out", &[&[2, 3]], &json!({}));
     let load = Load::start(&nodes, &[1, 2, 3]).unwrap();
     for program in [current.clone(), previous.clone(), current] {
-        use_program(&mut nodes, &program);
+        nodes.program = program;
         for node in 1..=3 {
             nodes.signal(node, Signal::TERM).unwrap();
             assert!(nodes.ended(node).unwrap().success());
@@ -330,12 +368,12 @@ fn the_previous_program_works_beside_this_one() {
             all_nodes_read(&nodes);
             all_nodes_coordinate(&nodes);
             if nodes.program != previous {
-                refuses_version_8(&nodes, node);
+                refuses_version_9(&nodes, node);
             }
         }
     }
 
-    finalize_and_use_version_8(&nodes);
+    finalize_and_use_version_9(&nodes);
     load.progresses(&nodes).unwrap();
     nodes.kill_all().unwrap();
     nodes.start_all().unwrap();
@@ -345,7 +383,7 @@ fn the_previous_program_works_beside_this_one() {
     nodes.same_metadata().unwrap();
 
     nodes.kill(1).unwrap();
-    use_program(&mut nodes, &previous);
+    nodes.program.clone_from(&previous);
     nodes.start(1).unwrap();
     assert!(nodes.refuses_to_start(1).unwrap());
     nodes.logs(1, "reads versions up to").unwrap();

@@ -12,6 +12,7 @@ use super::{Caller, Guarded, NULL, create, node_with, until};
 
 const TOPIC: &str = "flights";
 const GROUP: &str = "billing";
+const QUEUE: &str = "mail";
 const NO_HISTORY: &str = r#"{"logs":[],"removed":[]}"#;
 const ANY_ID: &str = "0199f0a8-5b1e-7c3d-8f2a-1b2c3d4e5f60";
 const EVERYTHING: [&str; 4] =
@@ -21,9 +22,10 @@ const PUBLIC: [&str; 3] = ["getLiveness", "getOpenApi", "getReadiness"];
 /// The only operations that need a credential and no right.
 const FOR_EVERY_USER: &str = "getLimits listNodes getNode listTopics listTopicStats kafkaRestListTopics listGroups listGroupStats \
                               getCaller createToken listTokens revokeToken createTicket createSession deleteSession \
-                              listTransactions getTransaction commitTransaction abortTransaction";
+                              listQueues listTransactions getTransaction commitTransaction abortTransaction";
 /// Operations that cannot succeed on a lone node. Their problem comes after the check of the right.
 const REFUSED_LATER: [&str; 4] = ["addNode", "removeNode", "replaceNode", "revokeToken"];
+const PUSHES: &str = "--set=push.allowed.networks=127.0.0.1/32";
 const BATCH: &[u8] = include_bytes!("../../fixtures/produce-frames/java_4.4.0_plain.batches");
 
 struct Table {
@@ -38,7 +40,7 @@ impl Table {
         let issuer = Issuer::start().unwrap();
         let arguments = issuer.arguments();
         let node =
-            node_with(&[TOPIC], &[&arguments[0], &arguments[1], "--set", "super.users=User:admin;User:test/root"]);
+            node_with(&[TOPIC], &[&arguments[0], &arguments[1], "--set=super.users=User:admin;User:test/root", PUSHES]);
         let jwt = |field: &str, value: Value, algorithm| {
             let mut claims = issuer.claims("root");
             claims[field] = value;
@@ -55,10 +57,10 @@ impl Table {
     }
 
     /// Two new users. The first has every right but `access`, and the second no other.
-    fn users(&self, id: &str, access: &str) -> (Caller, Caller) {
+    fn users(&self, id: &str, access: &str, group: &str) -> (Caller, Caller) {
         let right = match access.split_once(' ') {
             Some((operation, "topic")) => format!("{operation} topic {TOPIC}"),
-            Some((operation, "group")) => format!("{operation} group {GROUP}"),
+            Some((operation, "group")) => format!("{operation} group {group}"),
             _ => access.replace("administrator", "alter cluster"),
         };
         let mut others = EVERYTHING.map(str::to_owned).to_vec();
@@ -75,6 +77,7 @@ impl Table {
             "beginRestore" => own.push(format!("allow delete topic {TOPIC}")),
             "alterTopic" => own.push(format!("allow alter_configs topic {TOPIC}")),
             "deleteOffsets" | "planReassignment" => own.push(format!("allow describe topic {TOPIC}")),
+            _ if access == "read group" && group == QUEUE => own.push("allow read topic *".to_owned()),
             _ if access == "read group" => own.push(format!("allow read topic {TOPIC}")),
             _ => {}
         }
@@ -93,6 +96,9 @@ impl Table {
         if id == "createTopic" {
             admin.must("DELETE", &format!("/v1/topics/{TOPIC}"), &NULL).unwrap();
         }
+        if template.contains("{queue}") {
+            return self.prepare_queue(template.contains("/push"));
+        }
         if !template.contains("{group}") {
             return NULL;
         }
@@ -103,6 +109,21 @@ impl Table {
             admin.must("DELETE", &member, &NULL).unwrap();
         }
         cursor
+    }
+
+    /// Returns a receipt.
+    fn prepare_queue(&self, pushes: bool) -> Value {
+        let call = |method, rest: &str, body| {
+            self.node.admin.call(method, &format!("/v1/queues/{QUEUE}{rest}"), &body).unwrap()
+        };
+        call("DELETE", "", NULL);
+        call("PUT", "", json!({"topics": [TOPIC]}));
+        create(&self.node.admin, TOPIC);
+        let receipt = call("POST", "/receive", json!({})).json()["records"][0]["receipt"].take();
+        if pushes {
+            call("PATCH", "", json!({"push": {"url": "http://127.0.0.1:9"}}));
+        }
+        receipt
     }
 
     /// A valid request for an operation, on a topic and a group with these names.
@@ -118,21 +139,9 @@ impl Table {
             .contains("{reassignment_id}")
             .then(|| self.node.admin.must("POST", "/v1/reassignments", &moves).unwrap());
         let number = begun.map(|begun| begun["reassignment_id"].to_string()).unwrap_or_default();
-        let values = [topic, group, "m", "0", "0", "1", "p", "alice", "0000000000000000", &number, "0", group];
-        let names =
-            "topic group member partition offset node_id name user token_id reassignment_id step transactional_id";
-        let path = names
-            .split(' ')
-            .zip(values)
-            .fold(template.to_owned(), |path, (name, value)| path.replace(&format!("{{{name}}}"), value));
-        let query = match id {
-            "followTopic" => "?follow=false&at=earliest",
-            "unbindProducerNames" => "?principal=User:alice",
-            "produceBatches" => "?producers=drop",
-            "deleteOffsets" => &format!("?topic={topic}"),
-            _ => "",
-        };
-        let request = Request::new(&method.to_uppercase(), &format!("{path}{query}"));
+        let receipt = cursor.as_str().unwrap_or_default();
+        let target = target(id, template, [topic, group, &number, receipt]);
+        let request = Request::new(&method.to_uppercase(), &target);
         let Some((content_type, _)) =
             operation["requestBody"]["content"].as_object().and_then(|content| content.iter().next())
         else {
@@ -164,6 +173,7 @@ impl Table {
             "checkAcl" => json!({"principal": "User:a", "operation": "describe", "resource_type": "cluster"}),
             "setQuota" => json!({"principal": "User:a", "rate": {}}),
             "createTicket" => json!({"path": "/"}),
+            "seekQueue" => json!({"to": "earliest"}),
             _ => json!({}),
         };
         request.header("content-type", content_type).header("prefer", "handling=lenient").body(body.to_string())
@@ -173,7 +183,8 @@ impl Table {
     fn row(&self, route: (&str, &str, &Value)) -> Vec<u16> {
         let [id, description] = ["operationId", "description"].map(|field| route.2[field].as_str().unwrap());
         let access = description.rsplit_once("Access: ").unwrap().1.trim_matches('`');
-        let (without, with) = self.users(id, access);
+        let group = if route.1.contains("{queue}") { QUEUE } else { GROUP };
+        let (without, with) = self.users(id, access, group);
         let cursor = self.prepare(id, route.1);
         let mut template = route.1.to_owned();
         if template.contains("{transaction_id}") {
@@ -181,8 +192,8 @@ impl Table {
             template = template.replace("{transaction_id}", &begin(&with));
         }
         let route = (route.0, template.as_str(), route.2);
-        let [existing, missing] =
-            [(TOPIC, GROUP), ("flights-none", "billing-none")].map(|names| self.request(route, names, &cursor));
+        let [existing, missing] = [(TOPIC, group), ("flights-none", &format!("{group}-none"))]
+            .map(|names| self.request(route, names, &cursor));
         super::until_audit_is_written(&self.node.admin);
         let version = || self.node.admin.must("GET", "/v1/cluster", &NULL).unwrap()["metadata_version"].clone();
         let before = version();
@@ -218,6 +229,33 @@ impl Table {
     }
 }
 
+/// The path and the query of a valid request.
+fn target(id: &str, template: &str, [topic, group, reassignment, receipt]: [&str; 4]) -> String {
+    let values = [
+        ("topic", topic),
+        ("group queue transactional_id", group),
+        ("member", "m"),
+        ("partition offset step", "0"),
+        ("node_id", "1"),
+        ("name", "p"),
+        ("user", "alice"),
+        ("token_id", "0000000000000000"),
+        ("reassignment_id", reassignment),
+        ("receipt", receipt),
+        ("verdict", "ack"),
+    ];
+    let values = values.into_iter().flat_map(|(names, value)| names.split(' ').map(move |name| (name, value)));
+    let path = values.fold(template.to_owned(), |path, (name, value)| path.replace(&format!("{{{name}}}"), value));
+    let query = match id {
+        "followTopic" => "?follow=false&at=earliest",
+        "unbindProducerNames" => "?principal=User:alice",
+        "produceBatches" => "?producers=drop",
+        "deleteOffsets" => &format!("?topic={topic}"),
+        _ => "",
+    };
+    path + query
+}
+
 fn begin(caller: &Caller) -> String {
     caller.must("POST", "/v1/transactions", &NULL).unwrap()["transaction_id"].as_str().unwrap().to_owned()
 }
@@ -249,6 +287,7 @@ fn every_operation_needs_its_right() {
     let document = table.strangers[0].must("GET", "/openapi.json", &NULL).unwrap();
     // The topics of groups and of the audit are created before the metadata is watched for changes.
     table.prepare("", "{group}");
+    table.prepare("", "{queue}");
     super::audited(&table.node.admin, 0, &json!({}));
     let mut count = 0;
     for (template, item) in document["paths"].as_object().unwrap() {
@@ -281,6 +320,8 @@ fn frame(op: &str, token: &str) -> (Value, &'static str) {
         "produce" => (json!({"id": 1, "topic": TOPIC, "records": [{"value": 1}]}), "write topic"),
         "execute" => (json!({"id": 1, "produce": parts(TOPIC)}), "write topic"),
         "begin" => (json!({"id": 1}), "write topic"),
+        "receive" => (json!({"id": 1, "queue": QUEUE, "max_wait_ms": 0}), "read group"),
+        "settle" => (json!({"id": 1, "queue": QUEUE}), "read group"),
         "step" => (json!({"id": 1, "transaction_id": "", "step": 0, "produce": parts(TOPIC)}), "write topic"),
         "commit" => (json!({"id": 1, "transaction_id": "", "steps": 0}), ""),
         "abort" => (json!({"id": 1, "transaction_id": ""}), ""),
@@ -300,6 +341,7 @@ fn frame(op: &str, token: &str) -> (Value, &'static str) {
 fn every_frame_needs_its_right() {
     let table = Table::new();
     let document = table.strangers[0].must("GET", "/openapi.json", &NULL).unwrap();
+    table.node.admin.must("PUT", &format!("/v1/queues/{QUEUE}"), &json!({"topics": [TOPIC]})).unwrap();
     let frames = document["paths"]["/v1/ws"]["get"]["x-tidegate-stream"]["requestBody"].as_array().unwrap().iter();
     let schemas = frames.map(|frame| document.pointer(&frame["$ref"].as_str().unwrap()[1..]).unwrap());
     for op in
@@ -321,10 +363,11 @@ fn every_frame_needs_its_right() {
             outcomes.push(expected);
         }
         if !access.is_empty() {
-            let (without, with) = table.users(op, access);
-            for (caller, answers) in
-                [(without, &["error"][..]), (with, &["ok", "produced", "committed", "begun", "stepped"])]
-            {
+            let (without, with) = table.users(op, access, if frame["queue"] == QUEUE { QUEUE } else { GROUP });
+            for (caller, answers) in [
+                (without, &["error"][..]),
+                (with, &["ok", "produced", "committed", "begun", "stepped", "jobs", "settled"]),
+            ] {
                 if let Some(id) = frame.get_mut("transaction_id") {
                     *id = begin(&caller).into();
                 }

@@ -28,7 +28,7 @@ pub use excerpt::Excerpt;
 pub use header::{BatchHeader, LENGTH_OVERHEAD};
 pub use record_batch::{RecordBatch, SequencedBatch};
 pub use retain::Retained;
-pub use stored::{RecordIter, Records, StoredBatch, StoredBatches};
+pub use stored::{RecordIter, RecordPosition, Records, StoredBatch, StoredBatches};
 
 #[cfg(test)]
 mod tests;

@@ -120,6 +120,12 @@ impl Records {
     pub fn iter(&self) -> RecordIter<'_> {
         RecordIter { header: &self.header, rest: &self.data, index: 0 }
     }
+
+    /// The record that begins at a [`RecordIter::position`].
+    pub fn at(&self, position: RecordPosition) -> Option<Record<'_>> {
+        let mut rest = self.data.get(self.data.len().checked_sub(position.bytes_left)?..)?;
+        RawRecord::take(&mut rest).and_then(|raw| raw.into_record(&self.header)).ok()
+    }
 }
 
 impl<'a> IntoIterator for &'a Records {
@@ -137,6 +143,19 @@ pub struct RecordIter<'a> {
     header: &'a BatchHeader,
     rest: &'a [u8],
     index: usize,
+}
+
+/// The place of a record in its batch.
+#[derive(Debug, Clone, Copy)]
+pub struct RecordPosition {
+    bytes_left: usize,
+}
+
+impl RecordIter<'_> {
+    /// Where the next record begins.
+    pub fn position(&self) -> RecordPosition {
+        RecordPosition { bytes_left: self.rest.len() }
+    }
 }
 
 impl<'a> Iterator for RecordIter<'a> {

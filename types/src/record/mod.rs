@@ -1,5 +1,6 @@
 //! A record, borrowed from its batch.
 
+pub mod schedule;
 pub mod set;
 
 use crate::offset::Offset;
@@ -73,6 +74,42 @@ pub struct Record<'a> {
     pub value: Option<&'a [u8]>,
     /// The headers, in order. Names may repeat.
     pub headers: Headers<'a>,
+}
+
+/// A copy of a record, which does not keep its batch in memory.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OwnedRecord {
+    offset: Offset,
+    timestamp: Timestamp,
+    encoding: Encoding,
+    key: Option<Box<[u8]>>,
+    value: Option<Box<[u8]>>,
+    header_count: usize,
+    headers: Box<[u8]>,
+}
+
+impl From<&Record<'_>> for OwnedRecord {
+    fn from(&Record { offset, timestamp, encoding, key, value, headers }: &Record<'_>) -> Self {
+        let key = key.map(Box::from);
+        let value = value.map(Box::from);
+        Self { offset, timestamp, encoding, key, value, header_count: headers.count, headers: headers.bytes.into() }
+    }
+}
+
+impl OwnedRecord {
+    /// The record.
+    pub fn get(&self) -> Record<'_> {
+        let Self { offset, timestamp, encoding, .. } = *self;
+        let headers = Headers { count: self.header_count, bytes: &self.headers };
+        Record { offset, timestamp, encoding, key: self.key.as_deref(), value: self.value.as_deref(), headers }
+    }
+}
+
+impl Record<'_> {
+    /// The bytes of its key, its value and its encoded headers.
+    pub fn content_bytes(&self) -> usize {
+        self.key.map_or(0, <[u8]>::len) + self.value.map_or(0, <[u8]>::len) + self.headers.encoded_len()
+    }
 }
 
 /// The headers of a record. They were checked, so iterating cannot fail.

@@ -1,12 +1,14 @@
 // The texts of the console in Simplified Chinese, by their English text.
 
 import { access } from './access.zh';
+import { queues } from './queues.zh';
 import { replication } from './replication.zh';
 import { transactions } from './transactions.zh';
 
 export const zh = {
   ...access,
   ...replication,
+  ...queues,
   ...transactions,
   'Follow this topic live': '实时跟踪此主题',
   'Produce a record': '写入记录',

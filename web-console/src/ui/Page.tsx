@@ -7,7 +7,7 @@ import type { ReactNode } from 'react';
 
 type Props = {
   title: string;
-  parent?: { to: '/topics' | '/groups' | '/cluster'; label: string };
+  parent?: { to: '/topics' | '/groups' | '/queues' | '/cluster'; label: string };
   actions?: ReactNode;
   children: ReactNode;
 };

@@ -204,7 +204,8 @@ impl<'c> Conversation<'c> {
             dispatch(&context, request)?
         };
 
-        let may_wait_long = matches!(request.key, ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup);
+        let may_wait_long =
+            matches!(request.key, ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::JoinGroup | ApiKey::SyncGroup);
         let mut body = tokio::select! {
             biased;
             body = handled => body?,

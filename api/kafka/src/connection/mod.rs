@@ -82,7 +82,13 @@ impl Server {
         }
 
         let client = Client::of(&stream)?;
-        let connection = Arc::new(Connection { client, number, accepted_at, closing: OnceLock::new() });
+        let connection = Arc::new(Connection {
+            client,
+            number,
+            accepted_at,
+            closing: OnceLock::new(),
+            share_session: Default::default(),
+        });
         Conversation::new(&self.config, &self.meters, &connection, stream).run(guard).await
     }
 }

@@ -6,6 +6,8 @@ pub(crate) mod groups;
 mod names;
 pub(crate) mod offsets;
 pub(crate) mod records;
+mod refusal;
 mod rights;
+pub(crate) mod shares;
 pub(crate) mod transactions;
 pub(crate) mod versions;

@@ -6,8 +6,8 @@ use kafka_protocol::messages::{ApiKey, ApiVersionsResponse};
 
 use crate::wire::APIS;
 
-/// Clients choose their protocols for groups (KIP-848) and transactions (KIP-890) by these levels.
-const FEATURES: [(&str, i16); 2] = [("group.version", 1), ("transaction.version", 2)];
+/// Clients choose their protocols for groups (KIP-848, KIP-932) and transactions (KIP-890) by these levels.
+const FEATURES: [(&str, i16); 3] = [("group.version", 1), ("share.version", 1), ("transaction.version", 2)];
 
 pub(crate) fn api_versions() -> ApiVersionsResponse {
     let supported = |(name, level): (&'static str, _)| {

@@ -1,5 +1,6 @@
 //! The requests that the node serves: their versions, and the types of their fields in the order of the wire.
-//! The source is the protocol guide of Apache Kafka 4.1. A test compares each version with its decoder.
+//! The source is the protocol guide of Apache Kafka 4.1, and KIP-1206 and KIP-1222 for version 2 of the share requests.
+//! A test compares each version with its decoder.
 
 use std::ops::RangeInclusive;
 
@@ -18,6 +19,8 @@ pub(crate) struct Api {
 const fn api(key: ApiKey, versions: RangeInclusive<i16>, fields: &'static [Field]) -> Api {
     Api { key, versions, fields }
 }
+
+const ACKNOWLEDGEMENTS: Field = rows(&[UUID, rows(&[I32, rows(&[I64, I64, list(&I8)])])]);
 
 pub(crate) const APIS: &[Api] = &[
     api(ApiKey::Metadata, 0..=13, &[rows(&[UUID.since(10), TEXT]), I8.since(4), I8.since(8).until(10), I8.since(8)]),
@@ -105,6 +108,30 @@ pub(crate) const APIS: &[Api] = &[
             rows(&[TEXT, rows(&[I32, I64, I32.since(2), TEXT])]),
         ],
     ),
+    api(ApiKey::ShareGroupHeartbeat, 1..=1, &[TEXT, TEXT, I32, TEXT, list(&TEXT)]),
+    api(ApiKey::ShareGroupDescribe, 1..=1, &[list(&TEXT), I8]),
+    api(
+        ApiKey::ShareFetch,
+        1..=2,
+        &[
+            TEXT,
+            TEXT,
+            I32,
+            I32,
+            I32,
+            I32,
+            I32,
+            I32,
+            I8.since(2),
+            I8.since(2),
+            ACKNOWLEDGEMENTS,
+            rows(&[UUID, list(&I32)]),
+        ],
+    ),
+    api(ApiKey::ShareAcknowledge, 1..=2, &[TEXT, TEXT, I32, I8.since(2), ACKNOWLEDGEMENTS]),
+    api(ApiKey::DescribeShareGroupOffsets, 0..=0, &[rows(&[TEXT, rows(&[TEXT, list(&I32)])])]),
+    api(ApiKey::AlterShareGroupOffsets, 0..=0, &[TEXT, rows(&[TEXT, rows(&[I32, I64])])]),
+    api(ApiKey::DeleteShareGroupOffsets, 0..=0, &[TEXT, rows(&[TEXT])]),
     api(ApiKey::InitProducerId, 0..=5, &[TEXT, I32, I64.since(3), I16.since(3)]),
     api(ApiKey::AddPartitionsToTxn, 0..=3, &[TEXT, I64, I16, rows(&[TEXT, list(&I32)])]),
     api(ApiKey::AddOffsetsToTxn, 0..=4, &[TEXT, I64, I16, TEXT]),

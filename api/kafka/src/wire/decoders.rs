@@ -8,8 +8,8 @@ use super::request::Request;
 
 /// The bytes of the body that its decoder leaves; `None` if it refuses the body.
 pub(super) fn unread_bytes(request: &Request) -> Option<usize> {
-    let body = &mut request.body.clone();
-    let version = request.version;
+    let (mut body, version) = request.decodable();
+    let body = &mut body;
     let is_decoded = match request.key {
         ApiKey::Metadata => MetadataRequest::decode(body, version).is_ok(),
         ApiKey::DescribeCluster => DescribeClusterRequest::decode(body, version).is_ok(),
@@ -33,6 +33,13 @@ pub(super) fn unread_bytes(request: &Request) -> Option<usize> {
         ApiKey::OffsetFetch => OffsetFetchRequest::decode(body, version).is_ok(),
         ApiKey::OffsetDelete => OffsetDeleteRequest::decode(body, version).is_ok(),
         ApiKey::TxnOffsetCommit => TxnOffsetCommitRequest::decode(body, version).is_ok(),
+        ApiKey::ShareGroupHeartbeat => ShareGroupHeartbeatRequest::decode(body, version).is_ok(),
+        ApiKey::ShareGroupDescribe => ShareGroupDescribeRequest::decode(body, version).is_ok(),
+        ApiKey::ShareFetch => ShareFetchRequest::decode(body, version).is_ok(),
+        ApiKey::ShareAcknowledge => ShareAcknowledgeRequest::decode(body, version).is_ok(),
+        ApiKey::DescribeShareGroupOffsets => DescribeShareGroupOffsetsRequest::decode(body, version).is_ok(),
+        ApiKey::AlterShareGroupOffsets => AlterShareGroupOffsetsRequest::decode(body, version).is_ok(),
+        ApiKey::DeleteShareGroupOffsets => DeleteShareGroupOffsetsRequest::decode(body, version).is_ok(),
         ApiKey::InitProducerId => InitProducerIdRequest::decode(body, version).is_ok(),
         ApiKey::AddPartitionsToTxn => AddPartitionsToTxnRequest::decode(body, version).is_ok(),
         ApiKey::AddOffsetsToTxn => AddOffsetsToTxnRequest::decode(body, version).is_ok(),

@@ -75,10 +75,27 @@ impl Request {
 
     /// The strings and bytes of the result are slices of the frame.
     pub(crate) fn decode<R: Decodable>(&self) -> Result<R, WireError> {
-        R::decode(&mut self.body.clone(), self.version).map_err(|error| WireError::Malformed {
+        let (mut body, version) = self.decodable();
+        R::decode(&mut body, version).map_err(|error| WireError::Malformed {
             key: self.key,
             version: self.version,
             reason: error.to_string(),
         })
+    }
+
+    /// The body in a version that the decoders know. Version 2 of the share requests adds flags that change nothing
+    /// here: a fetch always keeps its limit of records, and a renewal asks for none.
+    pub(super) fn decodable(&self) -> (Bytes, i16) {
+        let (number_bytes, flag_bytes) = match (self.key, self.version) {
+            (ApiKey::ShareFetch, 2) => (24, 2),
+            (ApiKey::ShareAcknowledge, 2) => (4, 1),
+            _ => return (self.body.clone(), self.version),
+        };
+
+        // The body is valid, and begins with the group, the member and some numbers.
+        let mut walk = Walk { rest: &self.body, is_flexible: true, ..Walk::default() };
+        let _ = walk.text().and(walk.text());
+        let flags = self.body.len() - walk.rest.len() + number_bytes;
+        ([&self.body[..flags], &self.body[flags + flag_bytes..]].concat().into(), 1)
     }
 }

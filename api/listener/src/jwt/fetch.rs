@@ -1,20 +1,18 @@
 //! Fetches an issuer's keys: from a file, from a given URL, or by OpenID Connect Discovery.
 
 use std::error::Error;
-use std::sync::Arc;
 use std::time::Duration;
 
 use reqwest::header::ACCEPT;
 use reqwest::redirect::{Attempt, Policy};
 use reqwest::{StatusCode, Url};
-use rustls::{ClientConfig, RootCertStore};
-use rustls_platform_verifier::BuilderVerifierExt;
 use serde_json::Value;
 use tokio::time::timeout;
 
 use super::config::{IssuerConfig, is_loopback, safe_url};
 use super::file::{IssuerFile, bearer_token, key_set};
 use super::keys::KeySet;
+use crate::tls::{outgoing, with_causes};
 
 /// The time for discovery and the JWKS together.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -67,7 +65,7 @@ impl Provider {
         };
         let url = config.first_url()?;
         let is_https = url.scheme() == "https";
-        let tls = tls(config.roots()?, is_https).map_err(|error| refuse(&error))?;
+        let tls = outgoing(config.roots()?, is_https).map_err(|error| refuse(&error))?;
         let follow = |attempt: Attempt<'_>| {
             if attempt.url().scheme() == "https" && attempt.previous().len() <= REDIRECTS_MAX {
                 attempt.follow()
@@ -148,20 +146,4 @@ pub(super) fn jwks_uri(document: &Value, issuer: &str) -> Result<Url, String> {
         .filter(|uri| uri.len() <= 2048)
         .ok_or("the discovery document has no jwks_uri")?;
     safe_url(uri).map_err(|problem| format!("jwks_uri of the discovery document: {problem}"))
-}
-
-/// The system's authorities are read only if they are needed, because a system may have none.
-fn tls(roots: Option<RootCertStore>, is_https: bool) -> Result<ClientConfig, rustls::Error> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
-    let builder = match roots {
-        None if is_https => builder.with_platform_verifier()?,
-        roots => builder.with_root_certificates(roots.unwrap_or_else(RootCertStore::empty)),
-    };
-    Ok(builder.with_no_client_auth())
-}
-
-fn with_causes(error: &dyn Error) -> String {
-    let causes = std::iter::successors(error.source(), |cause| (*cause).source());
-    causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
 }

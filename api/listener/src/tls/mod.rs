@@ -2,6 +2,7 @@
 //!
 //! Each handshake takes the current [`TlsSettings`]. A connection keeps those of its handshake when they are replaced.
 
+mod outgoing;
 mod refusal;
 mod settings;
 mod subject;
@@ -15,6 +16,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 
+pub use self::outgoing::{outgoing, with_causes};
 pub use settings::{ClientAuth, Pem, PemFile, TlsError, TlsPurpose, TlsSettings};
 pub(crate) use subject::subject_of;
 

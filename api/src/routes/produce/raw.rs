@@ -8,7 +8,8 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, HeaderName, StatusCode};
 use axum::response::Response;
 use serde::Deserialize;
-use tidegate_cluster::{Gateway, PendingProduce, ProduceOptions, ProduceResponse as Produced, Topic, Work};
+use serde_json::json;
+use tidegate_cluster::{Gateway, PendingProduce, ProduceOptions, ProduceResponse as Produced, Timing, Topic, Work};
 use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -55,6 +56,19 @@ pub(crate) struct ProduceRawQuery {
     /// A condition, as in `produceToPartition`. It needs a partition.
     #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     pub(super) expected_offset: Option<u64>,
+    /// Queues deliver the record after this time, in ms; at most the topic's `queue.hold.ms`. It becomes the header
+    /// `tg-deliver-at`. Other readers get the record at once.
+    #[param(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
+    pub(super) delay_ms: Option<i64>,
+    /// In place of `delay_ms`: the due time, in ms since 1970-01-01 UTC.
+    #[param(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
+    pub(super) deliver_at: Option<i64>,
+    /// Queues deliver the record only for this time from its due time on, in ms. It becomes `tg-expires-at`.
+    #[param(nullable = false, minimum = 1, maximum = 9_007_199_254_740_991_i64)]
+    pub(super) ttl_ms: Option<i64>,
+    /// For queues with the order `priority`; by default 4. The highest goes first. It becomes `tg-priority`.
+    #[param(nullable = false, minimum = 0, maximum = 9)]
+    pub(super) priority: Option<i64>,
 }
 
 /// Produce the body as one record
@@ -105,6 +119,8 @@ pub(super) async fn produce_body(
     let expected_offset = read_condition(query.expected_offset, waiting.acks, '?')?;
     let identity = read_identity(&headers, RequestTarget::Topic, waiting.acks)?;
     let partition = query.partition;
+    let ProduceRawQuery { delay_ms, deliver_at, ttl_ms, priority, .. } = *query;
+    let timing = Timing { delay_ms, deliver_at, ttl_ms, priority };
     let kept = KeptHeaders::parse(query.keep_headers.as_deref())?;
     let record = RawRecord::read(&headers, partition, &kept)?;
     let form = form_of(record.is_batch());
@@ -127,7 +143,7 @@ pub(super) async fn produce_body(
     };
     let options = gateway.route(&topic, options).await?;
     let pending = if work.is_inline() {
-        let pending = submit(gateway, &topic, options, &record, &body, json_depth)?;
+        let pending = submit(gateway, &topic, options, &record, timing, &body, json_depth)?;
         drop(record);
         drop((headers, body));
         pending
@@ -137,7 +153,15 @@ pub(super) async fn produce_body(
         let topic = Arc::clone(&topic);
         // The record borrows the headers, so it is read again on the other thread.
         let submit = move || {
-            submit(&own_gateway, &topic, options, &RawRecord::read(&headers, partition, &kept)?, &body, json_depth)
+            submit(
+                &own_gateway,
+                &topic,
+                options,
+                &RawRecord::read(&headers, partition, &kept)?,
+                timing,
+                &body,
+                json_depth,
+            )
         };
         Box::pin(gateway.compute(work, submit)).await??
     };
@@ -174,6 +198,7 @@ fn submit(
     topic: &Topic,
     options: ProduceOptions,
     record: &RawRecord<'_>,
+    timing: Timing,
     body: &[u8],
     json_depth: usize,
 ) -> Result<Option<PendingProduce>, ApiError> {
@@ -184,8 +209,14 @@ fn submit(
     if is_keyed {
         record.fields(body).iter().for_each(|field| produce.add_content(field));
     }
+    if is_keyed && timing != Timing::default() {
+        let Timing { delay_ms, deliver_at, ttl_ms, priority } = timing;
+        produce.add_content(json!([delay_ms, deliver_at, ttl_ms, priority]).to_string().as_bytes());
+    }
     let refused = |error| produce_problem(error, form_of(record.is_batch()));
-    let mut push = |value: &RawValue<'_>| produce.push(&record.as_new(value, &record.headers(value))).map_err(refused);
+    let mut push = |value: &RawValue<'_>| {
+        produce.push_timed(&record.as_new(value, &record.headers(value)), timing).map_err(refused)
+    };
     if record.is_batch() {
         let mut events = Batch::new(utf8(body)?, json_depth)?;
         while let Some((event, key)) = events.next_event()? {

@@ -115,7 +115,8 @@ async fn produce_values(
             return Err(ApiError::malformed_parameter("key", "the key of a CloudEvent is its attribute partitionkey"));
         }
         let ProduceValuesQuery { partition, keep_headers, acks, timeout_ms, expected_offset, .. } = query;
-        let query = ProduceRawQuery { partition, keep_headers, acks, timeout_ms, expected_offset };
+        let query =
+            ProduceRawQuery { partition, keep_headers, acks, timeout_ms, expected_offset, ..Default::default() };
         let (parts, body) = request.into_parts();
         return produce_body(&state, path.topic.as_str(), &query, parts.headers, body).await;
     }

@@ -41,12 +41,14 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
 
 /// Execute a transaction
 ///
-/// Commits records for several topics and the offsets of a group together, or nothing. After 4xx and 503, the request
-/// commits nothing, and the problem's `pointer` names the part that is wrong. After 504 the outcome is unknown.
+/// Commits records for several topics, the offsets of a group and the receipts of a queue together, or nothing. After
+/// 4xx and 503, the request commits nothing, and the problem's `pointer` names the part that is wrong. After 504
+/// the outcome is unknown.
 ///
 /// A request with an `Idempotency-Key` can be repeated: it gets the first answer, whatever its conditions say now. A
 /// member whose cursor advances needs no key, because its repeated request gets 409 `offset-changed`. If the cursor
-/// does not advance, records need a key or a condition. A `group` needs `read` on the group and on its topics.
+/// does not advance, records need a key or a condition. A `group` or a `queue` needs `read` on it and on its
+/// topics.
 #[utoipa::path(
     post, path = "/v1/transactions/execute", operation_id = "executeTransaction", tag = "transactions",
     params(KeyHeader), request_body(content = ExecuteTransaction, content_type = "application/json"),
@@ -54,8 +56,8 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
 )]
 async fn execute_transaction(state: ApiState, _: Query<NoParameters>, request: Request) -> Result<Response, ApiError> {
     let key = read_key(request.headers())?;
-    let split = |ExecuteTransaction { produce, group, timeout_ms, transactional_id, epoch }| {
-        (WriteStep { produce, group }, BeginTransaction { timeout_ms, transactional_id, epoch })
+    let split = |ExecuteTransaction { produce, group, queue, timeout_ms, transactional_id, epoch }| {
+        (WriteStep { produce, group, queue }, BeginTransaction { timeout_ms, transactional_id, epoch })
     };
     let body = read_step(&state, request, key.is_some(), split).await?;
 

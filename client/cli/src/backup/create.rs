@@ -1,4 +1,5 @@
-//! `backup create`: saves the offsets of groups, fixes the ends of the logs, and copies the records below them.
+//! `backup create`: saves the offsets of groups and queues, fixes the ends of the logs, and copies the records below
+//! them.
 //!
 //! In this order, no group is ahead of the backup. A group has also not passed a record whose results in another topic
 //! are missing.
@@ -21,11 +22,11 @@ use tokio::time::{Instant, sleep};
 use super::accounts::{self, AccountOptions};
 use super::download::{Download, offsets};
 use super::folder::Folder;
-use super::manifest::{Backup, GroupOffsets, Openness, PartitionBackup, TopicBackup, partition_name};
+use super::manifest::{Backup, GroupOffsets, Openness, PartitionBackup, QueueBackup, TopicBackup, partition_name};
 use super::retry::{RetryLimit, unless};
 use super::seal::Key;
 use super::selection::{brokers, matching};
-use super::{groups, history};
+use super::{groups, history, queues};
 use crate::failure::Failure;
 use crate::invocation::Invocation;
 use crate::record::progress::Progress;
@@ -62,6 +63,8 @@ struct Run<'r> {
     download: Download<'r>,
     /// The offsets of groups by topic; `None` if they cannot be read.
     groups: Option<BTreeMap<String, GroupOffsets>>,
+    /// `None` if they cannot be read.
+    queues: Option<BTreeMap<String, QueueBackup>>,
     default_replicas: u16,
     /// What has failed without stopping the run.
     failures: Vec<Failure>,
@@ -82,6 +85,7 @@ pub(super) async fn run(
 
     let started_at = now();
     let groups = groups::read(client, retry).await;
+    let queues = queues::read(client, retry).await;
     let topics = retry.call(async || client.list_topics("").await).await?;
     let names = matching(
         topics.iter().filter(|topic| !topic.internal).map(|topic| topic.name.as_str()),
@@ -101,10 +105,12 @@ pub(super) async fn run(
         output,
         download,
         groups: None,
+        queues: None,
         default_replicas: brokers(&cluster).min(3),
         failures: Vec::new(),
     };
     run.set_groups(groups);
+    run.queues = queues.map_err(|failure| run.fail("the latest state of queues", failure)).ok();
     let sources = run.sources(&names).await?;
     check_cluster(&run.download.backup, &cluster.cluster_id, &sources, path)?;
     run.download.backup.cluster_id.clone_from(&cluster.cluster_id);
@@ -116,6 +122,7 @@ pub(super) async fn run(
     run.download.progress.end();
     // The next run continues from here. If this fails too, the first failure is reported.
     let copied = copied.inspect_err(|_| drop(run.download.save()))?;
+    run.save_queues();
     run.download.backup.finished_at = Some(now());
     folder.finish(&run.download.backup)?;
 
@@ -177,6 +184,16 @@ impl Run<'_> {
         }
     }
 
+    /// Replaces the queues of the last run, after the records that they have finished are copied.
+    fn save_queues(&mut self) {
+        let Some(mut queues) = self.queues.take() else { return };
+        queues.retain(|_, queue| queue.topics().any(|topic| self.download.backup.topics.contains_key(topic)));
+        for (name, _) in queues.extract_if(.., |_, queue| queue.lacks_url()) {
+            self.leave_out(format!("the queue {name}, because the caller lacks describe_configs on it"));
+        }
+        self.download.backup.queues = queues;
+    }
+
     /// Warns of something that is missing. A restore names it again.
     fn leave_out(&mut self, what: String) {
         self.output.warning(&format!("not in the backup: {what}"));
@@ -198,12 +215,15 @@ impl Run<'_> {
             descriptions.push(self.retry.call(async || self.client.describe_topic(name).await).await?);
         }
 
-        if self.groups.as_ref().is_some_and(|groups| !groups.is_empty())
+        let has_queues = self.queues.as_ref().is_some_and(|queues| !queues.is_empty());
+        if (has_queues || self.groups.as_ref().is_some_and(|groups| !groups.is_empty()))
             && let Err(failure) = self.await_transactions(&mut descriptions).await
         {
             // The offsets of the last run stay.
             self.groups = None;
-            self.fail("the latest offsets of groups", failure);
+            self.queues = None;
+            let and_queues = if has_queues { " and queues" } else { "" };
+            self.fail(&format!("the latest offsets of groups{and_queues}"), failure);
         }
 
         let mut sources = Vec::with_capacity(names.len());
@@ -285,7 +305,7 @@ impl Run<'_> {
             Openness::OpenWithAccounts
         };
         if access == Openness::Closed && !groups::sees_all(client).await {
-            self.leave_out("the groups that the caller may not describe".to_owned());
+            self.leave_out("the groups and queues that the caller may not describe".to_owned());
         }
         // Earlier runs may have saved the records of a cluster with accounts.
         if access != Openness::Open || self.download.backup.access.is_none() {

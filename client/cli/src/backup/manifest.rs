@@ -1,7 +1,7 @@
 //! The manifest of a backup: topics with their configs and groups, and the files of each partition and of the accounts.
 //!
 //! The format never changes without a new version, so no program restores a backup without a part that it does not
-//! know. Version 1 has only topics, their configs and their records.
+//! know. Version 1 has only topics, their configs and their records. Only a backup with queues has version 3.
 //!
 //! `xxh3` is XXH3-64 as 16 hex digits: of a file's bytes, and of the text of `backup`, so that a damaged manifest is
 //! noticed too.
@@ -11,11 +11,13 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tidegate_client::backup::TopicHistory;
+use tidegate_client::queue::{QueuePosition, QueueSettings};
 use tidegate_types::{Offset, TopicName};
 use twox_hash::XxHash3_64;
 
 const FORMAT: &str = "tidegate-backup";
-const VERSION: u32 = 2;
+const VERSION: u32 = 3;
+const VERSION_WITHOUT_QUEUES: u32 = 2;
 
 /// The manifest with its version and hash.
 #[derive(Serialize, Deserialize)]
@@ -35,7 +37,7 @@ struct Head {
 }
 
 /// The content of a backup.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Backup {
     /// The cluster that the last run has read.
     pub(super) cluster_id: String,
@@ -57,6 +59,19 @@ pub(super) struct Backup {
     /// What the last run could not save, each with its reason.
     #[serde(default)]
     pub(super) left_out: Vec<String>,
+    /// The queues that read its topics, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) queues: BTreeMap<String, QueueBackup>,
+}
+
+/// One queue.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct QueueBackup {
+    /// A queue of this name with another time was created later.
+    pub(super) created_at: i64,
+    pub(super) settings: QueueSettings,
+    /// Where it was before the ends of the partitions were fixed.
+    pub(super) positions: Vec<QueuePosition>,
 }
 
 /// Whom a cluster has served.
@@ -180,7 +195,7 @@ impl Backup {
         let xxh3 = hex(XxHash3_64::oneshot(backup.get().as_bytes()));
         let mut text = serde_json::to_string_pretty(&Envelope {
             format: FORMAT.to_owned(),
-            version: VERSION,
+            version: if self.queues.is_empty() { VERSION_WITHOUT_QUEUES } else { VERSION },
             xxh3,
             backup: &backup,
         })?;
@@ -314,8 +329,8 @@ mod tests {
         for end in [0, 1, text.len() / 2, text.len() - 3] {
             assert!(Backup::read(&text[..end]).is_err(), "cut at {end}");
         }
-        let later = text.replace("\"version\": 2", "\"version\": 3");
-        assert!(Backup::read(&later).unwrap_err().contains("format version 3"));
+        let later = text.replace("\"version\": 2", "\"version\": 4");
+        assert!(Backup::read(&later).unwrap_err().contains("format version 4"));
     }
 
     /// A manifest cannot contradict itself or name files outside its folder.

@@ -1,5 +1,5 @@
-//! `backup …`: copies topics, the offsets of groups, configs and accounts into a folder while the node runs, and
-//! restores them.
+//! `backup …`: copies topics, the offsets of groups, queues, configs and accounts into a folder while the node runs,
+//! and restores them.
 //!
 //! ```text
 //! DIR/backup.json                                the manifest of the last finished run, replaced atomically
@@ -15,6 +15,7 @@ mod folder;
 mod groups;
 mod history;
 mod manifest;
+mod queues;
 mod restore;
 mod retry;
 mod seal;
@@ -35,7 +36,7 @@ use crate::syntax::topic_name;
 /// The subcommands of `backup`.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum BackupCommand {
-    /// Back up topics, groups' offsets, configs and accounts to a directory. Another run adds what is new
+    /// Back up topics, groups' offsets, queues, configs and accounts to a directory. Another run adds what is new
     #[command(
         after_help = "Producers and consumers can continue meanwhile. Each partition is copied up to its end at the start\nof the run. After an interruption, the next run continues. Records that are trimmed or deleted on\nthe node stay in the backup. Compacted topics are copied completely each time.\n\nExamples:\n  tidegate backup create /backup/tidegate\n  tidegate backup create /backup/tidegate --key-file backup.key\n  tidegate backup create /backup/tidegate orders 'payments-*'"
     )]
@@ -49,7 +50,7 @@ pub(crate) enum BackupCommand {
         #[command(flatten)]
         accounts: AccountOptions,
     },
-    /// Restore topics, groups' offsets, configs and accounts
+    /// Restore topics, groups' offsets, queues, configs and accounts
     #[command(
         after_help = "The backup is checked before anything is written. A topic must not exist yet, or have only records\nof the backup, so that an interrupted restore can continue. Clients get 503 until it has finished.\n\nExamples:\n  tidegate backup restore /backup/tidegate\n  tidegate backup restore /backup/tidegate --key-file backup.key\n  tidegate backup restore /backup/tidegate orders --as orders-of-monday"
     )]

@@ -1,7 +1,7 @@
 //! `backup restore`. Each step can be repeated, so the same command continues an interrupted restore.
 //!
 //! ```text
-//!   check all ─> close the topics ─> accounts, configs ─> records ─> offsets of groups ─> open the topics
+//!   check all ─> close the topics ─> accounts, configs ─> records ─> offsets of groups ─> open the topics ─> queues
 //! ```
 
 use std::collections::BTreeMap;
@@ -16,6 +16,7 @@ use super::accounts::{self, AccountOptions};
 use super::folder::Folder;
 use super::groups::OffsetRestore;
 use super::manifest::{Backup, Openness, partition_name};
+use super::queues::QueueRestore;
 use super::retry::{RetryLimit, unless};
 use super::selection::{brokers, matching};
 use super::upload::{Target, Upload};
@@ -115,8 +116,12 @@ pub(super) async fn run(
         output.note("the restore is not complete, and its topics stay closed; the same command continues it");
     }
     show(&restored?, output)?;
+
+    let kept_names = plans.iter().filter(|plan| plan.target.from == plan.target.name);
+    let topics = &Vec::from_iter(kept_names.map(|plan| plan.target.name));
+    let queues = QueueRestore { client, retry, output, backup, topics }.run().await;
     run.name_missing(&plans);
-    Ok(())
+    queues
 }
 
 /// Reads all files, so that a damaged backup is refused before anything is written.

@@ -14,6 +14,7 @@ use crate::record::input::{Additions, InputFormat};
 use crate::record::row::ColumnMapping;
 use crate::record::scan::Scan;
 use crate::record::template::Template;
+use crate::syntax::schedule::Schedule;
 use crate::syntax::time::parse_duration;
 use crate::syntax::topic_name;
 
@@ -25,6 +26,7 @@ Examples:
   tidegate produce logo logo.png --input raw -k logo -H type=image/png
   tidegate consume a -o ndjson | tidegate produce b --input ndjson
   tidegate produce users -k u17 --tombstone
+  echo remind | tidegate produce jobs --delay 1h --ttl 5m
   tidegate produce flights flights.csv --input csv --from-line 168051
 
 Format: %k key  %v value  %h headers  %T timestamp  %p partition; %k{hex} %v{base64} %v{json} %h{json} %T{rfc3339}
@@ -119,6 +121,8 @@ pub(crate) struct Arguments {
     /// csv: the separator of fields [default: the comma, semicolon or tab that the header row has]
     #[arg(long, value_name = "CHARACTER", value_parser = delimiter)]
     delimiter: Option<u8>,
+    #[command(flatten)]
+    schedule: Schedule,
     /// When the server acknowledges records
     #[arg(long, value_enum, default_value_t = AcksName::All, value_name = "WHO", help_heading = "Sending")]
     acks: AcksName,
@@ -216,13 +220,13 @@ impl Arguments {
         }
         let key = self.key.clone().map(Bytes::from);
         let only = if self.tombstone && key.is_some() && self.file.is_none() {
-            Some(NewRecord {
+            Some(self.schedule.apply(NewRecord {
                 key: key.clone(),
                 value: Value::Tombstone,
                 headers: self.headers.clone(),
                 timestamp: None,
                 partition: self.partition,
-            })
+            }))
         } else {
             None
         };
@@ -232,6 +236,7 @@ impl Arguments {
             partition: self.partition,
             repartition: self.repartition,
             tombstones: self.tombstone,
+            schedule: self.schedule,
         };
         let file = self.file.clone().filter(|path| path.as_os_str() != "-");
         Ok(Plan { file, form, additions, only })

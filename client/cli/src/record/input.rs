@@ -16,6 +16,7 @@ use super::split::{InputError, Splitter, each_line};
 use super::unicode::{Text, text_of};
 use super::values::each_value;
 use super::{object, plain_value};
+use crate::syntax::schedule::Schedule;
 
 /// The form of the input.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,6 +57,7 @@ pub(crate) struct Additions {
     pub(crate) repartition: bool,
     /// Whether an empty value is a tombstone.
     pub(crate) tombstones: bool,
+    pub(crate) schedule: Schedule,
 }
 
 impl Additions {
@@ -71,7 +73,7 @@ impl Additions {
         if self.tombstones && record.value.as_bytes().is_some_and(<[u8]>::is_empty) {
             record.value = Value::Tombstone;
         }
-        record
+        self.schedule.apply(record)
     }
 }
 
@@ -293,6 +295,7 @@ mod tests {
             partition: Some(2),
             repartition: false,
             tombstones: true,
+            ..Additions::default()
         };
         let input =
             "{\"key\":\"own\",\"text\":\"\",\"headers\":[{\"name\":\"h\"}],\"partition\":1}\n{\"text\":\"b\"}\n";

@@ -1,11 +1,9 @@
 //! Principals, operations, resources and lifetimes as text: in arguments and in tables.
 
-use std::time::Duration;
-
 use serde::de::DeserializeOwned;
 use tidegate_client::security::{Acl, NamePattern, Operation, PatternType, ResourceType, Scope};
 
-use crate::syntax::time::{parse_positive_duration, shown};
+use crate::syntax::time::{LONG_DURATION, parse_long_duration, shown};
 use crate::terminal::screen::visible;
 
 /// Parses `User:NAME` or `Group:NAME`. A name alone is a user's.
@@ -104,14 +102,7 @@ pub(super) fn end_text(expires_at: Option<i64>) -> String {
 
 /// Parses a lifetime, which can be in days. Returns milliseconds.
 pub(super) fn lifetime(text: &str) -> Result<u64, String> {
-    let days = text
-        .strip_suffix('d')
-        .and_then(|days| days.parse::<u32>().ok())
-        .map(|days| Duration::from_secs(u64::from(days) * 86_400));
-    let millis = days
-        .or_else(|| parse_positive_duration(text).ok())
-        .and_then(|lifetime| u64::try_from(lifetime.as_millis()).ok());
-    millis.filter(|millis| *millis > 0).ok_or_else(|| "it must be a duration such as 10m, 12h or 30d".to_owned())
+    Some(parse_long_duration(text)?).filter(|millis| *millis > 0).ok_or_else(|| LONG_DURATION.to_owned())
 }
 
 #[cfg(test)]

@@ -20,6 +20,7 @@ use crate::terminal::numbers::count;
 /// A smaller number probably means seconds. As milliseconds it would be a time before 26 April 1970.
 pub(crate) const MILLIS_PLAUSIBLE: i64 = 10_000_000_000;
 
+pub(crate) const LONG_DURATION: &str = "it must be a duration such as 10m, 12h or 30d";
 const WANTED: &str = "wanted: 2026-11-21, 2026-11-21T07:00, 2026-11-21T07:00:00.123+01:00, 2026-11-21T07:00[Europe/Berlin] \
     (UTC if no zone is given), or milliseconds since 1970";
 
@@ -100,6 +101,16 @@ pub(crate) fn parse_positive_duration(text: &str) -> Result<Duration, String> {
     let wrong = || "it must be a duration such as 500ms, 30s or 2m".to_owned();
     let signed: SignedDuration = text.parse().map_err(|_| wrong())?;
     Duration::try_from(signed).ok().filter(|duration| !duration.is_zero()).ok_or_else(wrong)
+}
+
+/// Parses a duration, which can be in days, such as `30d`. Returns milliseconds.
+///
+/// # Errors
+/// A sentence with examples.
+pub(crate) fn parse_long_duration(text: &str) -> Result<u64, String> {
+    let days = text.strip_suffix('d').and_then(|days| days.parse::<u32>().ok());
+    let millis = || u64::try_from(parse_duration(text).ok()?.as_millis()).ok();
+    days.map(|days| u64::from(days) * 86_400_000).or_else(millis).ok_or_else(|| LONG_DURATION.to_owned())
 }
 
 /// Parses a duration, such as `5ms` or `1m30s`.

@@ -32,6 +32,7 @@ mod journal;
 mod losses;
 mod markers;
 mod produce;
+mod queues;
 mod ranges;
 mod replication;
 mod retention;

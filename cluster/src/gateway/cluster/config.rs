@@ -56,9 +56,10 @@ impl Gateway {
         config: BTreeMap<String, Option<String>>,
     ) -> Result<(), Error> {
         self.check_group_config(&config)?;
+        let names = Vec::from_iter(config.keys().cloned());
         let version = self.decide(Command::AlterGroupConfig { group: group.to_string(), config }).await?;
         self.broker.spread(version).await;
-        Ok(())
+        self.follow_group_config(group, &names).await
     }
 
     /// Checks a change of a group's configs. Changes nothing.

@@ -37,6 +37,7 @@ impl Gateway {
     /// [`Error::Member`], [`Error::Invalid`], [`Error::Overloaded`], and the errors of a write.
     pub async fn classic_join(&self, group: &GroupId, mut join: ClassicJoin) -> Result<JoinOutcome, Error> {
         self.authorize_member(group, [])?;
+        self.check_is_no_queue(group)?;
         let member = &mut join.member;
         if !SESSION_TIMEOUT_MS.contains(&member.session_timeout_ms) {
             return Err(MemberError::InvalidSessionTimeout.into());
@@ -121,6 +122,7 @@ impl Gateway {
         mut beat: ConsumerHeartbeat,
     ) -> Result<ConsumerState, Error> {
         self.authorize_member(group, [])?;
+        self.check_is_no_queue(group)?;
         for topic in beat.topics.iter().flatten() {
             self.authorize(Operation::Describe, Resource::topic(topic.as_str()))?;
         }

@@ -88,6 +88,7 @@ impl Gateway {
         takes_over: bool,
     ) -> Result<GroupMember, Error> {
         self.authorize_member(group, [])?;
+        self.check_is_no_queue(group)?;
         self.authorize_reading(subscription.topics.iter().map(TopicName::as_str))?;
         if let Some(pattern) = subscription.topic_regex.clone() {
             self.authorize_pattern(pattern).await?;

@@ -102,7 +102,7 @@ impl Gateway {
         let mut results = Vec::with_capacity(count);
         for checked in checked {
             results.push(match checked {
-                Ok((sent, batch)) => self.queue(sent, batch, acks, deadline).await.map_err(ProduceError::from),
+                Ok((sent, batch)) => self.queue_batch(sent, batch, acks, deadline).await.map_err(ProduceError::from),
                 Err(error) => Err(error),
             });
         }
@@ -141,7 +141,7 @@ impl Gateway {
         }
     }
 
-    async fn queue(
+    async fn queue_batch(
         &self,
         sent: SentBatch,
         batch: RecordBatch,

@@ -13,13 +13,16 @@ pub(super) mod pending;
 pub(super) mod producers;
 pub(super) mod request_identity;
 pub(super) mod response;
+pub(super) mod schedule;
 mod stored_batches;
 pub(super) mod topic_rules;
 
 use std::sync::Arc;
 
 use tidegate_types::limits::BATCH_HEADER_BYTES;
-use tidegate_types::{Offset, PartitionIndex, ProducerStamp, RecordBatch, RecordSet, RecordSetBuilder, Timestamp};
+use tidegate_types::{
+    Limits, Offset, PartitionIndex, ProducerStamp, RecordBatch, RecordSet, RecordSetBuilder, Timestamp,
+};
 
 use self::error::ProduceError;
 use self::options::{KeyRouting, ProduceOptions, key_scope};
@@ -100,7 +103,17 @@ impl Gateway {
     /// [`Error::TopicNotFound`], also if another topic has taken the name; [`Error::Invalid`] for internal topics and
     /// for a producer's epoch that was not assigned; [`Error::ProducerFenced`]; [`Error::LeaderUnavailable`] while the
     /// cluster starts for the first time.
-    pub fn produce(&self, topic: &Topic, mut options: ProduceOptions) -> Result<Produce<'_>, Error> {
+    pub fn produce(&self, topic: &Topic, options: ProduceOptions) -> Result<Produce<'_>, Error> {
+        self.produce_within(topic, options, &self.broker.config().limits)
+    }
+
+    /// As [`Gateway::produce`], with other limits than those of the node.
+    pub(super) fn produce_within<'g>(
+        &'g self,
+        topic: &Topic,
+        mut options: ProduceOptions,
+        limits: &'g Limits,
+    ) -> Result<Produce<'g>, Error> {
         let current =
             Some(self.topic_for(Operation::Write, topic.name.as_str())?).filter(|current| current.id == topic.id);
         let topic = current.ok_or_else(|| Error::TopicNotFound(topic.name.to_string()))?;
@@ -118,7 +131,6 @@ impl Gateway {
         // A retry has to go to the same partition.
         let keyless =
             options.keyless_partition.or_else(|| stamp.as_ref().map(|stamp| stamp.keyless_partition(partition_count)));
-        let limits = &self.broker.config().limits;
         Ok(Produce {
             gateway: self,
             rules: TopicRules::new(&topic.config, limits, self.broker.now()),

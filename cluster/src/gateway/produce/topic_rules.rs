@@ -91,6 +91,10 @@ pub enum RecordRule {
     NotJson,
     /// A stored record has attributes or a timestamp that no record has.
     InvalidRecord,
+    /// A delay, an expiry or a priority is outside its range.
+    OutOfRange,
+    /// The delay is longer than `queue.hold.ms`.
+    DelayTooLong,
 }
 
 impl RecordRule {
@@ -109,13 +113,15 @@ impl RecordRule {
             Self::AtMostOneOf => "at-most-one-of",
             Self::NotJson => "not-json",
             Self::InvalidRecord => "invalid-record",
+            Self::OutOfRange => "out-of-range",
+            Self::DelayTooLong => "delay-too-long",
         }
     }
 
     /// Whether a record that breaks the rule now may have been valid earlier: the topic's configuration or the time has
     /// changed.
     pub(super) const fn depends_on_topic(self) -> bool {
-        matches!(self, Self::KeyRequired | Self::TimestampOutOfRange)
+        matches!(self, Self::KeyRequired | Self::TimestampOutOfRange | Self::DelayTooLong)
     }
 }
 

@@ -1,5 +1,7 @@
 //! What each owner holds of each pool.
 
+use std::collections::BTreeSet;
+
 use crate::error::Error;
 use crate::gateway::Gateway;
 use crate::groups::Holdings;
@@ -52,6 +54,10 @@ impl Gateway {
         let image = self.metadata().image;
         for (owner, names) in image.producers.counts() {
             add(owner, "producer_names", *names, image.producers.limit_of(owner, image.has_owners()));
+        }
+        for owner in BTreeSet::from_iter(image.queues.values().filter_map(|queue| queue.owner.as_ref())) {
+            let (held, limit) = image.queue_usage(Some(owner));
+            add(owner, "queues", held, limit);
         }
         for (owner, bytes) in image.accounts.token_bytes() {
             add(owner, "token_bytes", bytes, image.accounts.token_bytes_max(owner));

@@ -3,7 +3,7 @@
 //! | answer | synced on all in-sync replicas by then | a crash before it leaves |
 //! |---|---|---|
 //! | begin | nothing | nothing |
-//! | step | its batches and pending offsets | batches that no reader gets |
+//! | step | its batches, pending offsets and locked receipts | batches that no reader gets |
 //! | commit | the decision; with `is_visible` also all markers | an abort, or a decision that is carried out later |
 
 mod admin;

@@ -1,4 +1,4 @@
-//! One step of a transaction: records for several topics, and the offsets of a group.
+//! One step of a transaction: records for several topics, the offsets of a group, and the receipts of a queue.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tidegate_types::limits::BATCH_HEADER_BYTES;
 use tidegate_types::topic_config::Durability;
-use tidegate_types::{BatchBuilder, PartitionIndex, SideEffects, TransactionId};
+use tidegate_types::{BatchBuilder, GroupId, PartitionIndex, SideEffects, TransactionId};
 use tokio::time::{Instant, timeout_at};
 
 use crate::admission::Permit;
@@ -18,6 +18,7 @@ use crate::gateway::groups::transactional::{GroupProgress, PreparedOffsets};
 use crate::gateway::produce::error::ProduceError;
 use crate::gateway::produce::response::{PartitionResult, ProduceResponse};
 use crate::gateway::produce::{CheckedRecords, Produce};
+use crate::gateway::queues::work::PreparedReceipts;
 use crate::gateway::topics::violation;
 use crate::groups::OFFSETS_TOPIC;
 use crate::idempotence::ContentHash;
@@ -29,6 +30,7 @@ use crate::transactions::{PARTITIONS_MAX, PlannedBatch, PlannedOffsets, Write, W
 pub struct TransactionStep {
     parts: Vec<CheckedRecords>,
     group: Option<GroupProgress>,
+    queue: Option<(GroupId, Vec<String>)>,
     content: ContentHash,
     records_max: usize,
     /// Counts the records in the caller's share until they are written, also if it has disconnected.
@@ -42,6 +44,8 @@ pub enum StepPart {
     Produce(usize),
     /// The offsets of the group.
     Group,
+    /// The receipts of the queue.
+    Queue,
 }
 
 /// Why a step has failed.
@@ -71,14 +75,16 @@ impl StepPart {
 pub(super) struct PreparedStep {
     parts: Vec<CheckedRecords>,
     offsets: Option<PreparedOffsets>,
+    receipts: Option<PreparedReceipts>,
     memory: Permit,
     pub(super) write: Write,
 }
 
 impl PreparedStep {
-    /// Whether it has records of a member, and neither the cursors nor a condition would refuse its repetition.
+    /// Whether it has records of a member, and no cursor, receipt or condition would refuse its repetition.
     pub(super) fn has_unguarded_results(&self) -> bool {
         self.offsets.as_ref().is_some_and(PreparedOffsets::has_equal_cursors)
+            && self.receipts.is_none()
             && !self.write.batches.is_empty()
             && self.parts.iter().all(|part| part.expected_offset.is_none())
     }
@@ -142,6 +148,11 @@ impl TransactionStep {
         self.group = Some(progress);
     }
 
+    /// Sets the records of a queue that the transaction acknowledges. Each has to be under its lease.
+    pub fn set_receipts(&mut self, queue: GroupId, receipts: Vec<String>) {
+        self.queue = Some((queue, receipts));
+    }
+
     pub(super) fn content(&self) -> i32 {
         self.content.clone().finish()
     }
@@ -162,6 +173,7 @@ impl Gateway {
         Ok(TransactionStep {
             parts: Vec::new(),
             group: None,
+            queue: None,
             content: ContentHash::new(&self.metadata().image)?,
             records_max: self.broker.config().limits.records_per_request,
             memory: self.in_flight().admit(0)?,
@@ -170,15 +182,17 @@ impl Gateway {
 
     pub(super) async fn prepare_step(&self, step: TransactionStep) -> Result<PreparedStep, StepError> {
         let content = step.content();
-        let TransactionStep { parts, group, memory, .. } = step;
+        let TransactionStep { parts, group, queue, memory, .. } = step;
         // The body of a request may arrive long after its head.
         if self.broker.standing().is_lost() {
             return Err(Error::Unconfirmed.into());
         }
+        let receipts = queue.map(|(name, receipts)| self.prepare_receipts(&name, &receipts)).transpose();
+        let receipts = receipts.map_err(|error| StepPart::Queue.failed(error))?;
         let offsets = match group {
             Some(group) => Some(self.prepare_offsets(group).await.map_err(|error| StepPart::Group.failed(error))?),
-            None if parts.is_empty() => {
-                return Err(violation("/produce", "empty", "records or a group are needed").into());
+            None if parts.is_empty() && receipts.is_none() => {
+                return Err(violation("/produce", "empty", "records, a group or a queue are needed").into());
             }
             None => None,
         };
@@ -198,8 +212,9 @@ impl Gateway {
             online_since: self.metadata().image.online_since(node),
             batches,
             offsets: offsets.as_ref().map(|it| PlannedOffsets { of: it.coordinator.clone(), group: it.group.clone() }),
+            receipts: receipts.as_ref().map(|it| it.coordinator.clone()),
         };
-        Ok(PreparedStep { parts, offsets, memory, write })
+        Ok(PreparedStep { parts, offsets, receipts, memory, write })
     }
 
     /// Appends the batches, each with its sequence, and the offsets. All are under way at the same time, so they share
@@ -213,7 +228,7 @@ impl Gateway {
         wait: Duration,
     ) -> Result<(Vec<ProduceResponse>, Written), WriteFailure> {
         let deadline = Instant::now() + wait;
-        let PreparedStep { mut parts, offsets, memory: _memory, .. } = step;
+        let PreparedStep { mut parts, offsets, receipts, memory: _memory, .. } = step;
 
         let mut sequences = sequences.into_iter();
         let mut reserved = Vec::new();
@@ -237,6 +252,10 @@ impl Gateway {
 
         let mut errors = Vec::new();
         let mut written = Written { offsets: Vec::new(), durability: Durability::Fsync, results: String::new() };
+        if let Some(receipts) = receipts {
+            let result = timeout_at(deadline, self.write_receipts(receipts, id.producer, number)).await;
+            errors.extend(result.unwrap_or(Err(Error::WriteTimeout)).err().map(|error| StepPart::Queue.failed(error)));
+        }
         if let Some(offsets) = offsets {
             let result = timeout_at(deadline, self.write_offsets(offsets, id.producer, number)).await;
             errors.extend(result.unwrap_or(Err(Error::WriteTimeout)).err().map(|error| StepPart::Group.failed(error)));

@@ -6,6 +6,8 @@
 //!
 //! Nodes send the results to each other as JSON, so their variants and fields are never renamed.
 
+mod rejection;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
@@ -14,15 +16,15 @@ use tidegate_types::{
 };
 use uuid::Uuid;
 
+pub use self::rejection::CommandRejection;
 use super::evidence::LogTip;
 use super::history::HistoryChange;
 use super::node::{KafkaAddress, NodeProcess};
+use super::queue::{QueueDefinition, QueueId};
 use super::secret::ClusterSecret;
-use super::version::{self, ACCOUNTS, EVIDENCE, FIRST, KAFKA, NODES, OWNERS, TRANSACTIONS};
+use super::version::{self, ACCOUNTS, EVIDENCE, FIRST, KAFKA, NODES, OWNERS, QUEUES, TRANSACTIONS};
 use crate::security::principal::Principal;
-use crate::security::{
-    AccountChange, AccountEntry, AccountRejection, Acl, AuditEvent, AuditKind, ResourceType, Token, TokenKind,
-};
+use crate::security::{AccountChange, AccountEntry, Acl, AuditEvent, AuditKind, ResourceType, Token, TokenKind};
 
 /// A change of the metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -314,6 +316,13 @@ pub enum Command {
         /// The node.
         node_id: NodeId,
     },
+    /// Creates a queue with revision 0, or replaces it by its next revision.
+    PutQueue(Box<QueueDefinition>),
+    /// Deletes a queue.
+    DeleteQueue {
+        /// The queue.
+        id: QueueId,
+    },
 }
 
 impl Command {
@@ -321,6 +330,15 @@ impl Command {
     /// read it.
     pub fn cluster_version(&self) -> u8 {
         match self {
+            Self::PutQueue(_) | Self::DeleteQueue { .. } => QUEUES,
+            Self::CreateTopic { overrides: set, .. }
+            | Self::AlterTopic { set, .. }
+            | Self::AlterClusterConfig { set, .. }
+                if set.keys().any(|name| is_config_of_queues(name)) =>
+            {
+                QUEUES
+            }
+            Self::AlterGroupConfig { config, .. } if config.keys().any(|name| name.starts_with("share.")) => QUEUES,
             Self::AdvertiseKafka { .. } | Self::CancelMoves { .. } | Self::AlterGroupConfig { .. } => KAFKA,
             // Earlier programs take each such topic for an internal one.
             Self::CreateTopic { name, .. } if name.as_str().starts_with("__") && !name.is_internal() => KAFKA,
@@ -369,6 +387,11 @@ impl Command {
             | Self::RecoverFrom { .. } => EVIDENCE,
         }
     }
+}
+
+/// Whether programs before cluster version 9 would ignore this config.
+fn is_config_of_queues(name: &str) -> bool {
+    matches!(name, topic_config::QUEUE_HOLD | cluster_config::PUSH_NETWORKS) || name.starts_with("group.share.")
 }
 
 /// Whether programs before cluster version 8 would ignore this config or this value.
@@ -458,107 +481,6 @@ pub enum CommandResult {
     },
     /// The command was rejected. Nothing was changed.
     Refused(CommandRejection),
-}
-
-/// Why a command was rejected.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-#[serde(rename_all = "snake_case")]
-pub enum CommandRejection {
-    /// The cluster already has an id.
-    #[error("the cluster exists already")]
-    ClusterExists,
-    /// The cluster has no id yet.
-    #[error("the cluster does not exist yet")]
-    ClusterNotFound,
-    /// The cluster already has configs. Only `AlterClusterConfig` changes them.
-    #[error("the cluster has its configs already")]
-    ClusterConfigExists,
-    /// Another topic has the name or the id.
-    #[error("the topic exists already")]
-    TopicExists,
-    /// There is no such topic.
-    #[error("there is no such topic")]
-    TopicNotFound,
-    /// The number of partitions differs from what the proposer has seen.
-    #[error("the topic has {actual} partitions by now")]
-    PartitionsChanged {
-        /// The current number of partitions.
-        actual: u32,
-    },
-    /// The next producer id differs from what the proposer has seen.
-    #[error("the next producer id is {next} by now")]
-    ProducerIdsClaimed {
-        /// The next id.
-        next: i64,
-    },
-    /// The binding of the name differs from what the proposer has seen.
-    #[error("the producer has changed")]
-    ProducerChanged,
-    /// The maximum number of names is bound.
-    #[error("no more producers can be bound")]
-    TooManyProducers,
-    /// A replica is assigned to a node that is not registered.
-    #[error("node {node_id} is not registered")]
-    UnknownNode {
-        /// That node.
-        node_id: NodeId,
-    },
-    /// A partition has no replica or two replicas on one node, or there are no partitions.
-    #[error("the assignment of replicas is not possible")]
-    BadAssignment,
-    /// The node was fenced, unfenced or registered again since the proposer has seen it.
-    #[error("the state of the node has changed")]
-    NodeChanged,
-    /// The node has replicas.
-    #[error("node {node_id} has replicas of {partitions} partitions; move them to other nodes first")]
-    NodeHasReplicas {
-        /// The node.
-        node_id: NodeId,
-        /// The number of its replicas.
-        partitions: usize,
-    },
-    /// A node does not support the cluster version.
-    #[error("node {node_id} does not support cluster version {version}")]
-    VersionNotSupported {
-        /// The node.
-        node_id: NodeId,
-        /// The version.
-        version: u8,
-    },
-    /// The command needs a higher cluster version.
-    #[error("this needs cluster version {needed}; run `tidegate cluster upgrade finalize` first")]
-    VersionTooLow {
-        /// That version.
-        needed: u8,
-    },
-    /// A partition is being moved.
-    #[error("reassignment {id} is moving a partition of the request")]
-    ReassignmentInProgress {
-        /// The id of that reassignment.
-        id: u64,
-    },
-    /// There is no such reassignment.
-    #[error("there is no such reassignment")]
-    ReassignmentNotFound,
-    /// Only new replicas of a partition have all its records.
-    #[error(
-        "only the new replicas of {topic}-{partition} have all its records; start one of its former replicas first"
-    )]
-    CancelLosesRecords {
-        /// The topic.
-        topic: TopicName,
-        /// The partition.
-        partition: PartitionIndex,
-    },
-    /// The maximum number of groups has configs.
-    #[error("no more groups can have configs; reset those of a group that is no longer used")]
-    TooManyGroupConfigs,
-    /// The audit outbox has no room for the event.
-    #[error("the audit outbox is full")]
-    AuditOutboxFull,
-    /// A change of the accounts was refused.
-    #[error(transparent)]
-    Accounts(#[from] AccountRejection),
 }
 
 #[cfg(test)]

@@ -223,3 +223,23 @@ fn commands_of_version_8_keep_their_bytes() {
         assert_eq!(command.cluster_version(), KAFKA);
     }
 }
+
+/// The same for the commands of queues, and cluster version 9.
+#[test]
+fn commands_of_version_9_keep_their_bytes() {
+    let put = concat!(
+        r#"{"put_queue":{"id":1,"name":"q","revision":2,"created_at":3,"owner":"User:a","#,
+        r#""runs_as":{"principal":"User:b","groups":["Group:c"],"host":"127.0.0.1"},"#,
+        r#""starts":{"00000000-0000-0000-0000-000000000004":[{"offset":5,"epoch":6}]},"#,
+        r#""settings":{"topics":["t"],"filter":"true","lease_ms":100,"dead_letter_topic":"d","#,
+        r#""rules":{"order":"key","max_deliveries":7,"backoff":{"first_ms":8,"factor":1.5,"max_ms":9},"#,
+        r#""on_expiry":"dead_letter","is_paused":true},"#,
+        r#""push":{"url":"https://h","concurrency":1,"max_records":1,"timeout_ms":100,"format":"raw"}},"#,
+        r#""signing_keys":[{"bytes":[7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7],"ends_at":10}]}}"#,
+    );
+    for json in [put, r#"{"delete_queue":{"id":1}}"#, r#"{"alter_cluster_config":{"set":{"queue.hold.ms":"1"}}}"#] {
+        let command: Command = serde_json::from_str(json).unwrap();
+        assert_eq!(serde_json::to_string(&command).unwrap(), json);
+        assert_eq!(command.cluster_version(), crate::metadata::version::QUEUES);
+    }
+}

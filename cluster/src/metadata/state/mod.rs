@@ -8,6 +8,7 @@ mod audit;
 mod history;
 mod nodes;
 mod partitions;
+mod queues;
 mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -143,6 +144,8 @@ impl MetadataState {
             Cmd::Accounts(change) => self.change_accounts(change, changes)?,
             Cmd::AuditedAccounts { change, event } => self.change_audited(index, change, event, changes)?,
             Cmd::AuditWritten { kind, through } => self.remove_written(*kind, *through, changes),
+            Cmd::PutQueue(queue) => changes.add(self.put_queue(queue)?),
+            Cmd::DeleteQueue { id } => changes.add(self.delete_queue(*id)?),
         }
         Ok(())
     }

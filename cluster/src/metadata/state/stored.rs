@@ -27,6 +27,7 @@ impl MetadataState {
                 self.image.audit_outbox.record(key).map(codec::encode)
             }
             MetadataKey::Account(key) => self.image.accounts.record(key).map(|record| codec::encode(&record)),
+            MetadataKey::Queue(name) => self.image.queues.get(name.as_str()).map(codec::encode),
         }
     }
 
@@ -38,7 +39,9 @@ impl MetadataState {
         let topics = self.names.keys().copied().map(MetadataKey::Topic);
         let accounts = self.image.accounts.keys().map(MetadataKey::Account);
         let events = self.image.audit_outbox.all().map(|waiting| MetadataKey::Account(waiting.key()));
-        cluster.into_iter().chain(nodes).chain(topics).chain(producers).chain(accounts).chain(events).collect()
+        let queues = self.image.queues.keys().map(|name| MetadataKey::Queue(name.to_string()));
+        let others = producers.chain(accounts).chain(events).chain(queues);
+        cluster.into_iter().chain(nodes).chain(topics).chain(others).collect()
     }
 
     /// Restores the state from its records.
@@ -67,6 +70,7 @@ impl MetadataState {
                 }
                 MetadataKey::Account(_) => Arc::make_mut(&mut state.image_mut().accounts)
                     .restore(codec::decode("an account's record", record)?),
+                MetadataKey::Queue(_) => state.insert_queue(codec::decode("a queue's record", record)?),
             }
         }
         Ok(state)
@@ -95,6 +99,9 @@ impl MetadataState {
         }
         for producer in &record.producers {
             state.put_producer(producer);
+        }
+        for queue in record.queues {
+            state.insert_queue(queue);
         }
         for waiting in record.audit_outbox {
             state.image_mut().audit_outbox.insert(waiting);

@@ -3,7 +3,7 @@
 use super::*;
 
 fn ack(queue: &mut Queue, grant: &[Delivery]) {
-    grant.iter().for_each(|delivery| assert_eq!(queue.settle(delivery.receipt, Verdict::Ack), Outcome::Ok));
+    grant.iter().for_each(|delivery| assert_eq!(queue.settle(delivery.receipt, Verdict::Ack, None), Outcome::Ok));
 }
 
 /// The offsets that a worker gets which acknowledges each record before the next.
@@ -36,7 +36,7 @@ fn due_and_failed_records_go_before_others_of_their_level() {
     let mut queue = queue_with(ordered(Order::Priority), QueueLimits::default());
     feed(&mut queue, [record(0, 0), record(1, 0), ScannedRecord { due: Some(after(50)), ..record(2, 0) }]);
     let failed = receive(&mut queue, 1)[0].receipt;
-    queue.settle(failed, Verdict::Nack { delay_ms: Some(50), error: None });
+    queue.settle(failed, Verdict::Nack { delay_ms: Some(50) }, None);
     feed(&mut queue, [ScannedRecord { priority: Priority::new(5).unwrap(), ..record(3, 0) }]);
 
     pass(&mut queue, 50);
@@ -91,7 +91,7 @@ fn a_poisoned_record_dies_alone() {
                 ack(&mut queue, &grant);
             }
             [LEASE_MS.into(), 2_000_000].into_iter().for_each(|millis| pass(&mut queue, millis));
-            for letter in Vec::from_iter(queue.dead_letters()) {
+            for letter in Vec::from_iter(queue.dead_letters(..)) {
                 dead.push((letter.address.offset.get(), letter.reason, letter.failures));
                 queue.bury(letter.serial, End::Dead);
             }
@@ -105,13 +105,12 @@ fn a_poisoned_record_dies_alone() {
 fn a_dead_letter_has_the_start_of_the_last_error() {
     let mut queue = queue_with(QueueRules::default(), QueueLimits::default());
     feed(&mut queue, [record(0, 0)]);
-    for verdict in [Verdict::Nack { delay_ms: Some(0), error: Some(&"€".repeat(99)) }, Verdict::Reject { error: None }]
-    {
+    for (verdict, error) in [(Verdict::Nack { delay_ms: Some(0) }, Some("€".repeat(99))), (Verdict::Reject, None)] {
         let receipt = receive(&mut queue, 1)[0].receipt;
-        queue.settle(receipt, verdict);
+        queue.settle(receipt, verdict, error.as_deref());
     }
 
-    let letter = queue.dead_letters().next().unwrap();
+    let letter = queue.dead_letters(..).next().unwrap();
     assert_eq!((letter.reason, letter.failures, letter.error), (DeadReason::Rejected, 2, Some("€".repeat(42).into())));
 }
 
@@ -178,7 +177,7 @@ fn stuck_keys_leave_room_for_others() {
 
     for _ in 0..5 {
         for delivery in queue.receive(Receive { per_key: 10, ..request(10) }, |_| true) {
-            queue.settle(delivery.receipt, Verdict::Nack { delay_ms: None, error: None });
+            queue.settle(delivery.receipt, Verdict::Nack { delay_ms: None }, None);
         }
     }
     assert_eq!(queue.state().counts().timed, 5);
@@ -199,7 +198,7 @@ fn a_deleted_topic_loses_only_its_open_records() {
 #[test]
 fn a_repeated_report_hides_no_later_loss() {
     let mut queue = queue_with(QueueRules::default(), QueueLimits::default());
-    let loss = |queue: &Queue| queue.losses().map(|(_, loss)| loss.clone()).next();
+    let loss = |queue: &Queue| queue.losses().map(|(_, _, loss)| loss.clone()).next();
     queue.trim(&[(FIRST, offset(3))].into()).unwrap();
     let first = loss(&queue).unwrap();
 
@@ -211,4 +210,21 @@ fn a_repeated_report_hides_no_later_loss() {
     queue.take_events();
     queue.trim(&[(FIRST, offset(5))].into()).unwrap();
     assert!(queue.take_events().is_empty());
+}
+
+/// The first attempt of a receive can fail on its node long after the worker has got the lease through another node.
+#[test]
+fn a_node_gives_back_only_what_no_other_answer_has() {
+    let mut queue = queue_with(QueueRules::default(), QueueLimits::default());
+    feed(&mut queue, [record(0, 0), record(1, 0), record(2, 0)]);
+    let mut receive = |key| queue.receive(Receive { request: Some(key), ..request(1) }, |_| true)[0].receipt;
+    let [single, repeated, _, before_failover] = [1, 2, 2, 3].map(&mut receive);
+
+    assert_eq!(queue.settle(single, Verdict::Unsent, None), Outcome::Ok);
+    assert_eq!(queue.settle(repeated, Verdict::Unsent, None), Outcome::LeaseLost);
+
+    let state = replayed(&checkpoint(queue.state()));
+    let mut next = Queue::new(state, QueueRules::default(), QueueLimits::default(), queue.now, 7);
+    assert_eq!(next.settle(before_failover, Verdict::Unsent, None), Outcome::LeaseLost);
+    assert_eq!((next.state().counts().ready, next.state().counts().leased), (1, 2));
 }

@@ -46,6 +46,8 @@ fn one_of_each() -> Vec<Event> {
     ];
     events.extend(stages.map(|stage| Event::Moved { address, stage }));
     events.extend(ends.map(|end| Event::Counted { end, count: 2 }));
+    events.push(Event::Moved { address, stage: Stage::Dying { reason: DeadReason::FilterTooExpensive } });
+    events.push(Event::Locked { address, producer_id: Some(11) });
     events
 }
 
@@ -85,9 +87,9 @@ fn a_record_that_is_queued_twice_causes_no_panic() {
 fn stored_life() -> Vec<u8> {
     let mut queue = queue_with(ordered(Order::Key), QueueLimits::default());
     feed(&mut queue, (0..9).map(|at| ScannedRecord { due: Some(after(at / 8)), ..record(at, at % 4) }));
-    for verdict in [Verdict::Ack, Verdict::Nack { delay_ms: None, error: None }, Verdict::Reject { error: None }] {
+    for verdict in [Verdict::Ack, Verdict::Nack { delay_ms: None }, Verdict::Reject] {
         let grant = queue.receive(Receive { per_key: 2, request: Some(1), ..request(3) }, |_| true);
-        queue.settle(grant[0].receipt, verdict);
+        queue.settle(grant[0].receipt, verdict, None);
         pass(&mut queue, LEASE_MS.into());
     }
     queue.trim(&[(FIRST, offset(4))].into()).unwrap();
@@ -107,7 +109,7 @@ proptest! {
             let mut queue = Queue::new(state, ordered(Order::Key), QueueLimits::default(), now, 0);
             for _ in 0..5 {
                 pass(&mut queue, 2_000);
-                receive(&mut queue, 9).iter().for_each(|delivery| _ = queue.settle(delivery.receipt, Verdict::Lost));
+                receive(&mut queue, 9).iter().for_each(|it| _ = queue.settle(it.receipt, Verdict::Lost, None));
             }
             assert_eq!(replayed(&checkpoint(queue.state())).counts(), queue.state().counts());
         }

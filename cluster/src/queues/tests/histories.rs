@@ -12,17 +12,19 @@ use super::*;
 const SOURCES: [SourceIndex; 3] = [FIRST, SourceIndex(1), DEAD_LETTERS];
 const SCAN_MAX: u64 = 8;
 const TIGHT: QueueLimits = QueueLimits { ready: 3, waiting_bytes: 2_000, leased: 5, tried: 8 };
-const VERDICTS: [Verdict<'static>; 12] = [
+const VERDICTS: [Verdict; 14] = [
     Verdict::Ack,
     Verdict::Ack,
     Verdict::Ack,
-    Verdict::Nack { delay_ms: None, error: Some("no") },
-    Verdict::Nack { delay_ms: Some(0), error: None },
-    Verdict::Nack { delay_ms: Some(700), error: None },
-    Verdict::Reject { error: None },
-    Verdict::Extend { lease_ms: 100 },
-    Verdict::Extend { lease_ms: 3_000 },
+    Verdict::Nack { delay_ms: None },
+    Verdict::Nack { delay_ms: Some(0) },
+    Verdict::Nack { delay_ms: Some(700) },
+    Verdict::Reject,
+    Verdict::Extend { lease_ms: Some(100) },
+    Verdict::Extend { lease_ms: Some(3_000) },
     Verdict::Release,
+    Verdict::Extend { lease_ms: None },
+    Verdict::Postpone { delay_ms: 300 },
     Verdict::Compacted,
     Verdict::Lost,
 ];
@@ -46,7 +48,15 @@ enum Move {
     },
     Settle {
         back: usize,
-        verdict: Verdict<'static>,
+        verdict: Verdict,
+    },
+    Lock {
+        backs: Vec<usize>,
+        producer_id: i64,
+    },
+    Unlock {
+        producer_id: i64,
+        is_committed: bool,
     },
     Pass {
         millis: u64,
@@ -114,6 +124,10 @@ fn any_move() -> impl Strategy<Value = Move> {
             Move::Receive { max_records, per_key, request, without }
         }),
         50 => (0..8_usize, select(&VERDICTS)).prop_map(|(back, verdict)| Move::Settle { back, verdict }),
+        15 => (prop::collection::vec(0..4_usize, 1..3), 0..2_i64)
+            .prop_map(|(backs, producer_id)| Move::Lock { backs, producer_id }),
+        8 => (0..2_i64, any::<bool>())
+            .prop_map(|(producer_id, is_committed)| Move::Unlock { producer_id, is_committed }),
         20 => select(&[1, 99, 100, 400, 1_000]).prop_map(|millis| Move::Pass { millis }),
         2 => (-3_000..3_000_i64).prop_map(|millis| Move::JumpWall { millis }),
         8 => Just(Move::Bury),
@@ -207,6 +221,15 @@ impl World {
                     self.settle(receipt, verdict);
                 }
             }
+            Move::Lock { ref backs, producer_id } => {
+                let receipts =
+                    Vec::from_iter(backs.iter().filter_map(|back| self.receipts.iter().nth_back(*back)).copied());
+                assert_eq!(self.queue.lock(&receipts, producer_id).is_ok(), self.model.lock(&receipts, producer_id));
+            }
+            Move::Unlock { producer_id, is_committed } => {
+                self.queue.unlock(producer_id, is_committed);
+                self.model.unlock(producer_id, is_committed);
+            }
             Move::Pass { millis } => {
                 pass(&mut self.queue, millis);
                 assert!(self.queue.next_check().is_none_or(|check| check > self.queue.now.instant), "the queue spins");
@@ -260,7 +283,7 @@ impl World {
             priority: Priority::new(new.level).unwrap(),
             due: new.delay_ms.map(from_now),
             expires: new.ttl_ms.map(from_now),
-            has_invalid_header: new.has_invalid_header,
+            dies_of: new.has_invalid_header.then_some(DeadReason::InvalidHeader),
             ..record(log.end(), new.key)
         }));
     }
@@ -308,11 +331,11 @@ impl World {
         grant
     }
 
-    fn settle(&mut self, receipt: Receipt, verdict: Verdict<'_>) {
+    fn settle(&mut self, receipt: Receipt, verdict: Verdict) {
         let before = self.queue.take_events();
         self.stored.push(before.encode());
         for is_repeated in [false, true] {
-            let outcome = self.queue.settle(receipt, verdict);
+            let outcome = self.queue.settle(receipt, verdict, None);
             assert_eq!(outcome, self.model.settle(receipt, verdict));
 
             let events = self.queue.take_events();
@@ -323,7 +346,7 @@ impl World {
     }
 
     fn bury(&mut self) {
-        for letter in Vec::from_iter(self.queue.dead_letters()) {
+        for letter in Vec::from_iter(self.queue.dead_letters(..)) {
             assert!(self.buried.insert(letter.serial), "two dead letters have one identity");
             assert!(self.model.rules.max_deliveries.is_none_or(|most| letter.failures <= most));
 
@@ -336,7 +359,7 @@ impl World {
             self.model.end(letter.address, End::Dead);
         }
 
-        for (source, loss) in Vec::from_iter(self.queue.losses().map(|(source, loss)| (source, loss.clone()))) {
+        for (source, loss) in Vec::from_iter(self.queue.losses().map(|(source, _, loss)| (source, loss.clone()))) {
             self.queue.loss_reported(source, &loss);
             self.reported_losses += loss.numbers.end - loss.numbers.start;
         }
@@ -382,7 +405,7 @@ impl World {
     }
 
     fn follow_expiries(&mut self) {
-        let dying = self.queue.dead_letters().map(|letter| letter.address).collect();
+        let dying = self.queue.dead_letters(..).map(|letter| letter.address).collect();
         self.model.follow_expiries(&open_records(self.queue.state()), &dying);
     }
 
@@ -400,7 +423,7 @@ impl World {
         let limits = self.queue.limits;
         assert!(leased <= limits.leased && state.tried.len() < limits.tried + usize::try_from(SCAN_MAX).unwrap());
 
-        let unreported: u64 = self.queue.losses().map(|(_, loss)| loss.numbers.end - loss.numbers.start).sum();
+        let unreported: u64 = self.queue.losses().map(|(.., loss)| loss.numbers.end - loss.numbers.start).sum();
         assert_eq!(unreported + self.reported_losses, state.totals().get(&End::Lost).copied().unwrap_or(0));
 
         let lowest = state.lowest_needed();
@@ -412,6 +435,16 @@ impl World {
             assert_eq!(lowest.get(source).map(|offset| offset.get()), needed, "retention would keep other records");
         }
 
+        for (source, unfinished) in state.unfinished(usize::MAX).into_iter().filter(|(it, _)| *it != DEAD_LETTERS) {
+            let named = unfinished.into_iter().flat_map(|offsets| offsets.start.get()..offsets.end.get());
+            let open = self.model.open.keys().filter(|it| it.source == source).map(|it| it.offset.get());
+            assert_eq!(Vec::from_iter(named), Vec::from_iter(open), "a backup would have other records");
+        }
+        let states =
+            [RecordState::Ready, RecordState::Waiting, RecordState::Timed, RecordState::Leased, RecordState::Dying];
+        let shown = states.map(|wanted| state.records_in(wanted, usize::MAX).len());
+        assert_eq!(shown, [counts.ready, counts.waiting, counts.timed, counts.leased, counts.dying]);
+
         if let Some(work) = self.model.next_work().filter(|_| self.queue.limits != TIGHT) {
             assert!(self.queue.next_check().is_some_and(|check| check <= work), "the queue would sleep too long");
         }
@@ -420,6 +453,7 @@ impl World {
     /// Good workers finish everything.
     fn drain(&mut self) {
         self.play(&Move::Pause(false));
+        (0..2).for_each(|producer_id| self.play(&Move::Unlock { producer_id, is_committed: false }));
         for _ in 0..1_000 {
             if self.model.open.is_empty() && self.logs.iter().all(|log| log.unread.is_empty()) {
                 return;
@@ -443,13 +477,13 @@ fn open_records(state: &State) -> BTreeSet<Address> {
 
 /// All fields but the order of turns. It does not use the checkpoint, which may lack a field.
 fn described(state: &State) -> String {
-    let State { sources, lanes, timers, tried, leases, next_lease, next_serial, totals, .. } = state;
+    let State { sources, lanes, timers, tried, leases, locks, next_lease, next_serial, totals, .. } = state;
     let backlogs = Vec::from_iter(lanes.backlogs().map(|(id, backlog)| (id, Vec::from_iter(backlog.iter()))));
     let timers = timers.clone().into_sorted_vec();
     let requests = BTreeMap::from_iter(&state.lease_of_request);
     format!(
         "{:?}",
-        (sources, backlogs, timers, tried, leases, requests, next_lease, next_serial, totals, state.counts())
+        (sources, backlogs, timers, tried, leases, locks, requests, next_lease, next_serial, totals, state.counts())
     )
 }
 

@@ -32,7 +32,7 @@ fn source_id(partition: u32, has_dead_letters: bool) -> SourceId {
 fn record(at: u64, key: u64) -> ScannedRecord {
     let key = NonZeroU64::new(key);
     let priority = Priority::DEFAULT;
-    ScannedRecord { offset: offset(at), key, priority, due: None, expires: None, has_invalid_header: false }
+    ScannedRecord { offset: offset(at), key, priority, due: None, expires: None, dies_of: None }
 }
 
 fn after(millis: u64) -> Timestamp {
@@ -40,7 +40,7 @@ fn after(millis: u64) -> Timestamp {
 }
 
 fn request(max_records: usize) -> Receive<'static> {
-    Receive { holder: "worker", request: None, max_records, per_key: 1, lease_ms: LEASE_MS }
+    Receive { holder: "worker", request: None, max_records, per_key: 1, lease_ms: LEASE_MS, isolates_failures: false }
 }
 
 fn ordered(order: Order) -> QueueRules {

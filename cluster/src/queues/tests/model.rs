@@ -30,6 +30,8 @@ pub(super) struct Open {
     /// The place of its first delivery among all.
     pub(super) turn: Option<usize>,
     lease: Option<u64>,
+    /// The producer whose transaction acknowledges it.
+    lock: Option<i64>,
     failures: u32,
     timeouts: u32,
 }
@@ -61,17 +63,18 @@ impl Model {
 
     pub(super) fn admit(&mut self, source: SourceIndex, mut record: ScannedRecord) {
         if source == DEAD_LETTERS {
-            record = ScannedRecord { due: None, expires: None, has_invalid_header: false, ..record };
+            record = ScannedRecord { due: None, expires: None, dies_of: None, ..record };
         }
         let due = record.due.filter(|due| *due > self.now.wall);
         let phase = due.map_or(READY, |due| Phase::Idle { earliest: due, latest: due });
         let open = Open {
             record,
-            key: record.key.filter(|_| self.rules.order == Order::Key && !record.has_invalid_header),
+            key: record.key.filter(|_| self.rules.order == Order::Key && record.dies_of.is_none()),
             was_delayed: due.is_some(),
-            phase: if record.has_invalid_header { Phase::Dying } else { phase },
+            phase: if record.dies_of.is_some() { Phase::Dying } else { phase },
             turn: None,
             lease: None,
+            lock: None,
             failures: 0,
             timeouts: 0,
         };
@@ -137,7 +140,7 @@ impl Model {
     /// The latest time at which a timer of the queue has to fire.
     pub(super) fn next_work(&self) -> Option<Instant> {
         let times = self.open.values().filter_map(|open| match open.phase {
-            Phase::Leased { until, .. } => Some(until),
+            Phase::Leased { until, .. } if open.lock.is_none() => Some(until),
             Phase::Idle { latest, .. } if self.is_delayed(open) => {
                 Some(self.now.instant + Duration::from_millis(latest.millis().abs_diff(self.now.wall.millis())))
             }
@@ -203,35 +206,72 @@ impl Model {
         assert!(together <= per_key);
     }
 
-    pub(super) fn settle(&mut self, Receipt { address, lease }: Receipt, verdict: Verdict<'_>) -> Outcome {
+    pub(super) fn settle(&mut self, Receipt { address, lease }: Receipt, verdict: Verdict) -> Outcome {
         let Some(open) = self.open.get(&address) else { return Outcome::Finished };
         let is_leased = matches!(open.phase, Phase::Leased { .. });
         match verdict {
             // A seek has made the record new.
             _ if open.turn.is_none() && open.phase != Phase::Dying => return Outcome::Finished,
             _ if open.lease != Some(lease) || open.phase == Phase::Dying => return Outcome::LeaseLost,
+            _ if open.lock.is_some() => return Outcome::InTransaction,
             _ if !is_leased && verdict != Verdict::Ack => return Outcome::LeaseOver,
-            Verdict::Ack | Verdict::Nack { .. } | Verdict::Reject { .. } if !self.is_next(address) => {
+            Verdict::Ack | Verdict::Nack { .. } | Verdict::Reject if !self.is_next(address) => {
                 return Outcome::OutOfOrder;
             }
             Verdict::Ack => self.end(address, End::Acknowledged),
             Verdict::Compacted => self.end(address, End::Compacted),
             Verdict::Lost => self.end(address, End::Lost),
-            Verdict::Nack { delay_ms, .. } => self.fail(address, delay_ms),
-            Verdict::Reject { .. } => self.take_back(address, Phase::Dying),
-            Verdict::Release => self.take_back(address, READY),
+            Verdict::Nack { delay_ms } => self.fail(address, delay_ms),
+            Verdict::Reject => self.take_back(address, Phase::Dying),
+            Verdict::Postpone { delay_ms } if self.is_next(address) => {
+                let due = self.now.wall.after(Duration::from_millis(delay_ms.into()));
+                self.take_back(address, Phase::Idle { earliest: due, latest: due });
+            }
+            Verdict::Release | Verdict::Unsent | Verdict::Postpone { .. } => self.take_back(address, READY),
             Verdict::Extend { lease_ms } => {
-                let length = Duration::from_millis(lease_ms.into());
+                let Phase::Leased { length, .. } = open.phase else { unreachable!() };
+                let length = lease_ms.map_or(length, |millis| Duration::from_millis(millis.into()));
                 self.open.get_mut(&address).unwrap().phase = Phase::Leased { length, until: self.now.instant + length };
             }
         }
         Outcome::Ok
     }
 
+    /// Returns whether all records are locked.
+    pub(super) fn lock(&mut self, receipts: &[Receipt], producer_id: i64) -> bool {
+        let mut after = self.open.clone();
+        for Receipt { address, lease } in receipts {
+            let is_leased = |open: &&Open| open.lease == Some(*lease) && matches!(open.phase, Phase::Leased { .. });
+            let Some(open) = self.open.get(address).filter(is_leased) else { return false };
+
+            let earlier = self.siblings(*address).filter(|(_, other)| other.turn.is_some() && other.turn < open.turn);
+            let is_in_turn = earlier.map(|(other, _)| after[&other].lock).all(|lock| lock == Some(producer_id));
+            if open.lock.is_some_and(|other| other != producer_id) || !is_in_turn {
+                return false;
+            }
+            after.get_mut(address).unwrap().lock = Some(producer_id);
+        }
+        self.open = after;
+        true
+    }
+
+    pub(super) fn unlock(&mut self, producer_id: i64, is_committed: bool) {
+        if is_committed {
+            return self.end_all(End::Acknowledged, |_, open| open.lock == Some(producer_id));
+        }
+        for open in self.open.values_mut().filter(|open| open.lock == Some(producer_id)) {
+            let Phase::Leased { length, .. } = open.phase else { panic!("a locked record has lost its lease") };
+            open.phase = Phase::Leased { length, until: self.now.instant + length };
+            open.lock = None;
+        }
+    }
+
     pub(super) fn end_leases(&mut self) {
         loop {
             let ended = self.open.iter().filter_map(|(address, open)| match open.phase {
-                Phase::Leased { until, .. } if until <= self.now.instant => Some((until, open.turn, *address)),
+                Phase::Leased { until, .. } if until <= self.now.instant && open.lock.is_none() => {
+                    Some((until, open.turn, *address))
+                }
                 _ => None,
             });
             let Some((_, _, address)) = ended.min() else { return };

@@ -21,7 +21,7 @@ fn a_stuck_key_blocks_only_itself() {
     for _ in 0..1_000 {
         for Delivery { receipt, .. } in receive(&mut queue, 8) {
             let is_stuck = receipt.address.offset == Offset::ZERO;
-            queue.settle(receipt, if is_stuck { Verdict::Nack { delay_ms: None, error: None } } else { Verdict::Ack });
+            queue.settle(receipt, if is_stuck { Verdict::Nack { delay_ms: None } } else { Verdict::Ack }, None);
         }
     }
     assert_eq!(queue.state().totals(), &Totals::from([(End::Acknowledged, 1_000)]));
@@ -59,6 +59,6 @@ fn delayed_records_are_small_and_survive_a_failover() {
         pass(&mut queue, 1);
         let grant = receive(&mut queue, 9);
         assert_eq!(offsets(&grant), [at]);
-        queue.settle(grant[0].receipt, Verdict::Ack);
+        queue.settle(grant[0].receipt, Verdict::Ack, None);
     }
 }

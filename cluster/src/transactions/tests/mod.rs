@@ -90,7 +90,7 @@ fn kafka(call: KafkaCall) -> Call {
 /// One record for each of two partitions.
 fn write(attempt: u64) -> Write {
     let batches = Vec::from([0, 1].map(|index| PlannedBatch { of: partition(index), records: 1 }));
-    Write { attempt, content: 0, node: NodeId::new(1), online_since: Some(1), batches, offsets: None }
+    Write { attempt, content: 0, node: NodeId::new(1), online_since: Some(1), batches, offsets: None, receipts: None }
 }
 
 fn written(results: &str) -> Written {

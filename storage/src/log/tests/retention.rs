@@ -29,13 +29,13 @@ fn a_log_that_is_too_old_goes_on_empty() {
     let mut log = filled(&disk, 10);
     let reader = log.reader();
     let end = log.log_end();
-    assert!(!reader.has_expired(end, end, &RetentionPolicy { ms: Some(20), bytes: None }, now(&log)));
-    let expired = expire(&mut log, RetentionPolicy { ms: Some(10), bytes: None }).unwrap();
+    assert!(!reader.has_expired(end, end, &RetentionPolicy { ms: Some(20), bytes: None, hold: None }, now(&log)));
+    let expired = expire(&mut log, RetentionPolicy { ms: Some(10), bytes: None, hold: None }).unwrap();
     // A batch has two records, a segment three batches. The last append to the first segment came at 4, to the second
     // at 10.
     assert_eq!((expired.segments(), expired.start.get(), log.log_start().get()), (1, 6, 6));
     assert_eq!((names(&disk)[0].as_str(), names(&disk).len()), ("00000000000000000006.log", 3));
-    let all = RetentionPolicy { ms: Some(0), bytes: None };
+    let all = RetentionPolicy { ms: Some(0), bytes: None, hold: None };
     assert!(reader.has_expired(end, end, &all, now(&log)));
     let bytes = reader.size_bytes();
     let expired = expire(&mut log, all).unwrap();
@@ -80,7 +80,7 @@ fn the_last_file_of_an_old_trimmed_log_is_removed() {
     let mut log = filled(&disk, 2);
     let end = log.log_end();
     assert!(log.trim_to(end).unwrap().is_empty());
-    let expired = expire(&mut log, RetentionPolicy { ms: Some(0), bytes: None }).unwrap();
+    let expired = expire(&mut log, RetentionPolicy { ms: Some(0), bytes: None, hold: None }).unwrap();
     assert_eq!((expired.segments(), log.log_start(), log.reader().size_bytes()), (1, end, 0));
     assert_eq!(names(&disk), ["00000000000000000004.log"]);
 }
@@ -88,7 +88,7 @@ fn the_last_file_of_an_old_trimmed_log_is_removed() {
 /// If the disk is full at any step, retention is refused or complete. The log goes on, and the next run succeeds.
 #[test]
 fn after_a_full_disk_the_next_run_succeeds() {
-    let all = RetentionPolicy { ms: Some(0), bytes: None };
+    let all = RetentionPolicy { ms: Some(0), bytes: None, hold: None };
     let mut refused = 0;
     for step in 0..40 {
         let disk = Faulty::new();

@@ -8,17 +8,19 @@
 //! to end earlier. With `ACCOUNTS=1` the cluster needs credentials. With `KEEP=1` it also keeps the history and the
 //! logs of a run without anomalies. `HOLD` is the usual duration of a fault in seconds.
 //!
-//! Two more runs must be named. `transactions` has the settings of `records`, and `KAFKA=1` adds Kafka's clients.
+//! The other runs must be named. `transactions` has the settings of `records`, and `KAFKA=1` adds Kafka's clients.
 //! `bank` takes `DATA` (the path of `flights.csv.zip`; by default the sample), `WORKER_KILLS`, `NODE_KILLS` and `SEED`.
+//! `queues` has the settings of `records`. `flights` takes `DATA`, `WORKERS` and `SEED`; `stuck` and `delayed` take
+//! `RECORDS`; `outage` takes `MINUTES`.
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use serde_json::{Value, json};
-use tidegate_tests::campaigns::bank;
 use tidegate_tests::campaigns::failover::{self, Account, Fault, load};
 use tidegate_tests::campaigns::histories::{self, Event, Plan};
-use tidegate_tests::flights;
+use tidegate_tests::campaigns::{bank, queues};
+use tidegate_tests::flights::{self, Flight};
 use tidegate_tests::nodes::Nodes;
 use tidegate_tests::usage::{cpu_seconds, resident_mib};
 
@@ -60,7 +62,10 @@ pub(crate) fn run(mut runs: Vec<String>) -> anyhow::Result<()> {
                 run_bank()?;
                 continue;
             }
-            other => bail!("there is no run '{other}'"),
+            other => {
+                println!("{}\n", run_queues(other)?);
+                continue;
+            }
         };
         let account = failover::run(fault, setting("ROUNDS", 100)?)?;
         let load::Checked { changes, records, terms } = account.checked;
@@ -76,9 +81,29 @@ fn seed() -> anyhow::Result<u64> {
     setting("SEED", u64::try_from(std::time::UNIX_EPOCH.elapsed()?.as_micros())?)
 }
 
-fn run_bank() -> anyhow::Result<()> {
+fn flights() -> anyhow::Result<Vec<Flight>> {
     let data = setting("DATA", String::new())?;
-    let flights = if data.is_empty() { flights::sample() } else { flights::all(data.as_ref()) }?;
+    if data.is_empty() { flights::sample() } else { flights::all(data.as_ref()) }
+}
+
+fn run_queues(run: &str) -> anyhow::Result<String> {
+    let records = setting("RECORDS", 1_000_000)?;
+    match run {
+        "queues" => histories::queues::run(&plan(&Event::ALL)?),
+        "flights" => {
+            let kill_every = Duration::from_millis(250);
+            let plan = queues::flights::Plan { workers: setting("WORKERS", 50)?, kill_every, seed: seed()? };
+            queues::flights::run(plan, &flights()?)
+        }
+        "stuck" => queues::scale::stuck(records),
+        "delayed" => queues::scale::delayed(records, Duration::from_secs(60)),
+        "outage" => queues::outage::run(Duration::from_secs(60 * setting("MINUTES", 10_u64)?)),
+        other => bail!("there is no run '{other}'"),
+    }
+}
+
+fn run_bank() -> anyhow::Result<()> {
+    let flights = flights()?;
     let plan = bank::Plan {
         worker_kills: setting("WORKER_KILLS", 100)?,
         node_kills: setting("NODE_KILLS", 20)?,

@@ -10,6 +10,7 @@
 //! | `check` | the anomalies |
 //! | `account` | the tables |
 //! | [`transactions`] | the same faults with transactions, and their anomalies |
+//! | [`queues`] | the same with queues |
 
 mod account;
 mod check;
@@ -17,6 +18,7 @@ mod clients;
 mod events;
 mod plan;
 mod producer;
+pub mod queues;
 pub mod transactions;
 mod witness;
 

@@ -21,10 +21,11 @@ use tidegate_cluster::{
 };
 
 use super::consumer::numbers;
-use super::refusal::{Refusal, group_id};
 use crate::context::Context;
 use crate::errors::text;
+use crate::handlers::refusal::{Refusal, group_id};
 use crate::handlers::rights::authorized_operations;
+use crate::handlers::shares::check_empty;
 
 pub(crate) async fn list_groups(context: &Context, request: ListGroupsRequest) -> ListGroupsResponse {
     let Ok(groups) = context.gateway.list_kafka_groups().await else {
@@ -40,7 +41,15 @@ pub(crate) async fn list_groups(context: &Context, request: ListGroupsRequest) -
             .with_group_state(group.state.into())
             .with_group_type(type_name(group.is_classic).into())
     });
-    let wanted = listed.filter(|group| has_state(&group.group_state) && has_type(&group.group_type));
+    let queues = if has_type("share") { context.gateway.list_queues(|_| true).await } else { Vec::new() };
+    let shared = queues.into_iter().map(|overview| {
+        ListedGroup::default()
+            .with_group_id(text(&overview.queue.name).into())
+            .with_protocol_type("share".into())
+            .with_group_state(if overview.figures.is_some_and(|it| it.members > 0) { "Stable" } else { "Empty" }.into())
+            .with_group_type("share".into())
+    });
+    let wanted = listed.chain(shared).filter(|group| has_state(&group.group_state) && has_type(&group.group_type));
     ListGroupsResponse::default().with_groups(wanted.collect())
 }
 
@@ -169,8 +178,14 @@ pub(crate) async fn delete_groups(context: &Context, request: DeleteGroupsReques
 
 async fn delete(context: &Context, name: &str) -> Result<(), Refusal> {
     let id = group_id(name, GroupIdNotFound)?;
-    let deleted =
-        context.audited("DeleteGroups", name, Value::Null, |gateway| async move { gateway.delete_group(&id).await });
+    let is_queue = context.gateway.metadata().image.queues.contains_key(&id);
+    if is_queue {
+        check_empty(context, &id).await?;
+    }
+
+    let deleted = context.audited("DeleteGroups", name, Value::Null, |gateway| async move {
+        if is_queue { gateway.delete_queue(&id).await } else { gateway.delete_group(&id).await }
+    });
     deleted.await.map_err(|error| match error {
         // The client tries again until the transaction has ended.
         Error::Transaction(_) => Refusal::new(CoordinatorNotAvailable, &error),

@@ -13,10 +13,10 @@ use kafka_protocol::protocol::StrBytes;
 use tidegate_cluster::{ClassicJoin, ClassicMember, ClassicProtocol, ClassicSync, ClassicSynced, JoinOutcome};
 use tidegate_types::MemberId;
 
-use super::refusal::{Refusal, client_host, group_id};
 use crate::context::Context;
 use crate::errors::{coordinator_code, text};
 use crate::handlers::names::{member, optional};
+use crate::handlers::refusal::{Refusal, client_host, group_id};
 
 pub(crate) async fn join_group(context: &Context, request: JoinGroupRequest) -> JoinGroupResponse {
     let refused = JoinGroupResponse::default().with_protocol_name((context.version < 7).then(StrBytes::default));

@@ -10,10 +10,10 @@ use tidegate_cluster::{AssignedTopic, ConsumerHeartbeat, ConsumerState};
 use tidegate_types::{Assignor, PartitionIndex, TopicId, TopicName};
 use uuid::Uuid;
 
-use super::refusal::{Refusal, client_host, group_id};
 use crate::context::Context;
 use crate::errors::text;
 use crate::handlers::names::{member, optional};
+use crate::handlers::refusal::{Refusal, client_host, group_id};
 
 pub(crate) async fn consumer_group_heartbeat(
     context: &Context,

@@ -3,7 +3,6 @@
 mod admin;
 mod classic;
 mod consumer;
-mod refusal;
 
 pub(crate) use self::admin::{consumer_group_describe, delete_groups, describe_groups, list_groups};
 pub(crate) use self::classic::{heartbeat, join_group, leave_group, sync_group};

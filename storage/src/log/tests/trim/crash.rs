@@ -57,7 +57,7 @@ fn play_trims(io: &Arc<dyn Io>, history: &[Act]) -> Played {
                 })
             }
             Act::Expire { ms, bytes, remove } => {
-                let policy = RetentionPolicy { ms, bytes };
+                let policy = RetentionPolicy { ms, bytes, hold: None };
                 let now = moment(log.log_end().get());
                 let expired = log.shared.expired(log.log_end(), log.log_end(), &policy, now.wall);
                 played.tried_start = expired.map_or(played.start, |expired| expired.start);

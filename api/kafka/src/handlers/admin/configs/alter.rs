@@ -180,7 +180,7 @@ fn new_value(config: &AlterableConfig, entry: Option<&Entry>) -> Result<Option<S
         (DELETE, _) => Ok(None),
         (SET, Some(value)) => Ok(Some(value.to_owned())),
         (operation @ (APPEND | SUBTRACT), Some(given)) => {
-            let list = entry.filter(|entry| matches!(entry.kind, ConfigType::ListOf(_)));
+            let list = entry.filter(|entry| matches!(entry.kind, ConfigType::ListOf(_) | ConfigType::Networks));
             let old = &list.ok_or_else(|| refuse(format!("{name} is not a list")))?.current().value;
             let has = |list, word: &str| words(list).any(|other| other == word);
             let kept = words(old).filter(|word| operation == APPEND || !has(given, word));

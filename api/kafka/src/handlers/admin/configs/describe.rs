@@ -91,7 +91,7 @@ fn type_code(kind: ConfigType) -> i8 {
         ConfigType::Integer { max, .. } if i32::try_from(max).is_ok() => 3,
         ConfigType::Integer { .. } => 5,
         ConfigType::Ratio => 6,
-        ConfigType::ListOf(_) => 7,
+        ConfigType::ListOf(_) | ConfigType::Networks => 7,
     }
 }
 

@@ -46,7 +46,7 @@ const WITHOUT_EFFECT: [&str; 10] = [
 
 /// Whether Kafka lacks this topic config of the node.
 pub(super) fn is_unknown_to_kafka(name: &str) -> bool {
-    matches!(name, "durability" | "value.encoding") || name.starts_with("idempotency.")
+    matches!(name, "durability" | "queue.hold.ms" | "value.encoding") || name.starts_with("idempotency.")
 }
 
 /// The value to store for a topic config; `None` if there is nothing to store.

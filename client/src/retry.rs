@@ -1,5 +1,6 @@
-//! Repeats the calls of transactions, and keeps their last error true.
+//! Repeats the calls of transactions and queues, and keeps their last error true.
 
+use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
 use tidegate_types::time::SystemClock;
@@ -17,8 +18,15 @@ const RETRY_TIME_MAX: Duration = Duration::from_secs(300);
 const PAUSE: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
+/// A new value for `Idempotency-Key`.
+pub(crate) fn new_key() -> String {
+    // The operating system seeds this. A program can give `fastrand` the same seed in each run.
+    let random = RandomState::new();
+    format!("{:016x}{:016x}", random.hash_one(0), random.hash_one(1))
+}
+
 /// Sends a call that is safe to repeat. Temporary errors are retried for the client's time limit.
-pub(super) async fn send(client: &Client, call: &Call) -> Result<Answer, Error> {
+pub(crate) async fn send(client: &Client, call: &Call) -> Result<Answer, Error> {
     let time = client.router().transport().timeout_of(call).min(RETRY_TIME_MAX);
     let deadline = Instant::now() + time;
     // Timers stand still while a computer sleeps, but the server forgets the key.

@@ -1,4 +1,5 @@
-//! The producers that write offsets in transactions: what each has open, and which of its epochs have ended.
+//! The producers whose transactions write to the partition of a coordinator: what each has open, and which of its
+//! epochs have ended.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -12,23 +13,24 @@ use crate::passes::{KafkaProducer, Passes, TransactionPass};
 /// The epoch of a producer is remembered at least until this many others have ended a transaction.
 const EPOCHS_MAX: usize = 14_000;
 
-/// A transaction that has offsets in the log, and no marker.
+/// A transaction that has records in the log, and no marker.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct OpenOffsets {
+pub(crate) struct OpenTransaction {
     epoch: i16,
     last_step: u32,
     next_sequence: i32,
     /// The offset of its first batch; `None` until that batch is acknowledged.
     first_offset: Option<Offset>,
     /// The time of its last batch.
-    pub(super) written_at: Timestamp,
-    pub(super) groups: BTreeSet<GroupId>,
+    pub(crate) written_at: Timestamp,
+    /// The consumer groups in which it has offsets.
+    pub(crate) groups: BTreeSet<GroupId>,
 }
 
-/// The producers of one partition of `__consumer_offsets`, by id.
+/// The producers of one partition, by id.
 #[derive(Debug, Default)]
-pub(super) struct Producers {
-    pub(super) open: HashMap<i64, OpenOffsets>,
+pub(crate) struct Producers {
+    pub(crate) open: HashMap<i64, OpenTransaction>,
     /// The lowest epoch that may still write. When this map is full, it replaces `older_epochs`.
     epochs: HashMap<i64, i16>,
     older_epochs: HashMap<i64, i16>,
@@ -38,7 +40,7 @@ pub(super) struct Producers {
 
 impl Producers {
     /// Begins with the epochs that the partition knows. The log lacks those whose markers compaction has removed.
-    pub(super) fn with_epochs(known: Vec<ProducerEpoch>) -> Self {
+    pub(crate) fn with_epochs(known: Vec<ProducerEpoch>) -> Self {
         Self { older_epochs: known.into_iter().map(|it| (it.id, it.epoch)).collect(), ..Self::default() }
     }
 
@@ -46,7 +48,7 @@ impl Producers {
     ///
     /// # Errors
     /// Its transaction has ended, or its producer has another one open.
-    pub(super) fn is_new(&self, producer: ProducerEpoch, number: u32) -> Result<bool, TransactionError> {
+    pub(crate) fn is_new(&self, producer: ProducerEpoch, number: u32) -> Result<bool, TransactionError> {
         if producer.epoch < self.lowest_epoch(producer.id) {
             // After a commit, nobody waits for this answer.
             return Err(TransactionError::Aborted(AbortReason::StepFailed));
@@ -58,13 +60,13 @@ impl Producers {
     }
 
     /// The pass of a client. Each leader epoch has its own machine, and passes end with that.
-    pub(super) fn pass(&mut self, client: &KafkaProducer) -> TransactionPass {
+    pub(crate) fn pass(&mut self, client: &KafkaProducer) -> TransactionPass {
         self.passes.take(client, LeaderEpoch::ZERO)
     }
 
     /// # Errors
     /// The pass is revoked, or its producer has another transaction open.
-    pub(super) fn check_pass(&self, pass: &TransactionPass) -> Result<(), TransactionError> {
+    pub(crate) fn check_pass(&self, pass: &TransactionPass) -> Result<(), TransactionError> {
         let ProducerEpoch { id, epoch } = pass.holder().producer;
         let is_free = self.open.get(&id).is_none_or(|open| open.epoch == epoch);
         if is_free && pass.is_valid() { Ok(()) } else { Err(TransactionError::Conflict) }
@@ -74,18 +76,18 @@ impl Producers {
     ///
     /// # Errors
     /// Its first batch is not acknowledged yet.
-    pub(super) fn seal(&mut self, producer: ProducerEpoch) -> Result<Option<Offset>, TransactionError> {
+    pub(crate) fn seal(&mut self, producer: ProducerEpoch) -> Result<Option<Offset>, TransactionError> {
         self.passes.revoke(producer);
         let open = self.open.get(&producer.id).filter(|open| open.epoch == producer.epoch);
         open.map(|open| open.first_offset.ok_or(TransactionError::Conflict)).transpose()
     }
 
     /// Notes `count` records of the step with this number. Returns the stamp of the first.
-    pub(super) fn note_records(
+    pub(crate) fn note_records(
         &mut self,
         producer: ProducerEpoch,
         number: u32,
-        group: &GroupId,
+        group: Option<&GroupId>,
         count: usize,
         written_at: Timestamp,
     ) -> ProducerStamp {
@@ -93,7 +95,7 @@ impl Producers {
         open.epoch = producer.epoch;
         open.last_step = number;
         open.written_at = written_at;
-        open.groups.insert(group.clone());
+        open.groups.extend(group.cloned());
 
         let sequence = open.next_sequence;
         open.next_sequence = sequence_after(sequence, u32::try_from(count).unwrap_or(u32::MAX));
@@ -101,7 +103,7 @@ impl Producers {
     }
 
     /// Notes where a record of a transaction is in the log.
-    pub(super) fn note_offset(&mut self, producer: ProducerEpoch, offset: Offset) {
+    pub(crate) fn note_offset(&mut self, producer: ProducerEpoch, offset: Offset) {
         if let Some(open) = self.open.get_mut(&producer.id).filter(|open| open.epoch == producer.epoch) {
             open.first_offset.get_or_insert(offset);
         }
@@ -109,7 +111,7 @@ impl Producers {
 
     /// Takes the transaction that a marker names, if it is open. Later steps of its epoch are refused in either case,
     /// because an abort can overtake them.
-    pub(super) fn end(&mut self, marker: Marker) -> Option<OpenOffsets> {
+    pub(crate) fn end(&mut self, marker: Marker) -> Option<OpenTransaction> {
         let ProducerEpoch { id, epoch } = marker.producer;
         self.passes.revoke(marker.producer);
         self.epochs.insert(id, epoch.saturating_add(1).max(self.lowest_epoch(id)));

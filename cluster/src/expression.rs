@@ -48,10 +48,10 @@ static STANDARD: LazyLock<Arc<Env>> = LazyLock::new(|| Arc::new(Env::stdlib()));
 
 /// An expression has used up its time for the record at this offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct TooExpensive(pub(crate) Offset);
+pub struct TooExpensive(pub Offset);
 
 /// A checked expression. It evaluates one record at a time.
-pub(super) struct Expression {
+pub struct Expression {
     tree: IdedExpr,
     /// The standard functions, and one for each pattern.
     functions: Context<'static, 'static>,
@@ -69,9 +69,11 @@ impl std::fmt::Debug for Expression {
 }
 
 impl Expression {
+    /// Checks an expression.
+    ///
     /// # Errors
     /// A sentence about what is wrong with `source`.
-    pub(super) fn compile(source: &str) -> Result<Self, String> {
+    pub fn compile(source: &str) -> Result<Self, String> {
         if source.len() > SOURCE_BYTES_MAX {
             return Err(format!("an expression has at most {SOURCE_BYTES_MAX} bytes"));
         }
@@ -95,7 +97,8 @@ impl Expression {
         Ok(Self { tree, ..expression })
     }
 
-    pub(super) fn memory(&self) -> usize {
+    /// An estimate of its memory in bytes.
+    pub fn memory(&self) -> usize {
         (64 << 10) + self.pattern_bytes
     }
 
@@ -194,11 +197,10 @@ impl Expression {
     }
 
     /// The result for a record; `None` if it is an error, or no boolean.
-    pub(super) fn evaluate(
-        &self,
-        partition: PartitionIndex,
-        record: &Record<'_>,
-    ) -> Result<Option<bool>, TooExpensive> {
+    ///
+    /// # Errors
+    /// [`TooExpensive`].
+    pub fn evaluate(&self, partition: PartitionIndex, record: &Record<'_>) -> Result<Option<bool>, TooExpensive> {
         let is_exhausted = &*self.is_exhausted;
         let variables = Variables {
             partition,

@@ -1,0 +1,11 @@
+//! Share consumers (KIP-932). A share group is the queue of its name.
+
+mod fetch;
+mod members;
+mod offsets;
+mod responses;
+
+pub(crate) use self::fetch::{acknowledge, fetch};
+pub(crate) use self::members::{describe, heartbeat};
+pub(super) use self::offsets::check_empty;
+pub(crate) use self::offsets::{alter_offsets, delete_offsets, describe_offsets};

@@ -1,0 +1,196 @@
+//! The connections to one endpoint. Each address is checked when it is connected to.
+
+use std::error::Error;
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use axum::http::header::RETRY_AFTER;
+use axum::http::{HeaderMap, HeaderName};
+use reqwest::Url;
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use reqwest::redirect::Policy;
+use tidegate_cluster::Gateway;
+use tidegate_cluster::queues::{Push, PushAttempt, SigningKey};
+use tidegate_listener::tls::{outgoing, with_causes};
+use tidegate_types::Timestamp;
+use tidegate_types::cluster_config;
+use tokio::net::lookup_host;
+use tokio::time::{Instant, timeout};
+
+use super::address::{Allowed, Denied, destination};
+use super::flow::Answer;
+use super::message::Message;
+use crate::state::ApiState;
+
+const URL_BYTES_MAX: usize = 2_048;
+/// The part of an answer's body that is read, so that its connection can be used again.
+const ANSWER_BYTES_MAX: usize = 64 << 10;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+const RETRY: HeaderName = HeaderName::from_static("tidegate-retry");
+
+/// Decides which addresses the host of one URL may have.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Guard {
+    url: Url,
+    allowed: Allowed,
+    /// The hosts of the cluster that listen on the URL's port.
+    listeners: Vec<String>,
+}
+
+impl Guard {
+    /// The guard with the present configs and nodes of the cluster.
+    ///
+    /// # Errors
+    /// A sentence about an invalid URL.
+    pub(super) fn new(state: &ApiState, node: &Gateway, url: &str) -> Result<Self, String> {
+        let url = Some(url).filter(|url| url.len() <= URL_BYTES_MAX).ok_or("it has more than 2048 bytes")?;
+        let url = Url::parse(url).map_err(|error| error.to_string())?;
+        if !matches!(url.scheme(), "http" | "https") {
+            return Err("it must begin with https:// or http://".to_owned());
+        }
+        if !url.username().is_empty() || url.password().is_some() {
+            return Err("it must not have a user or a password; the signature proves the sender".to_owned());
+        }
+
+        let config = state.config();
+        let image = node.metadata().image;
+        let mut addresses = config.own_hosts.clone();
+        for node in image.nodes.values() {
+            let kafka = node.kafka_address.as_ref().map(ToString::to_string);
+            addresses
+                .extend([Some(node.client_address.clone()), node.peer_address.clone(), kafka].into_iter().flatten());
+        }
+        let listeners = addresses.iter().filter_map(|address| {
+            let own = Url::parse(&if address.contains("://") { address.clone() } else { format!("http://{address}") })
+                .ok()?;
+            (own.port_or_known_default() == url.port_or_known_default()).then(|| host_of(&own).to_owned())
+        });
+
+        let networks = cluster_config::push_networks(image.config.as_ref());
+        let allowed = Allowed { networks, loopback: config.loopback && config.auth.is_none() };
+        Ok(Self { listeners: listeners.collect(), url, allowed })
+    }
+
+    /// The addresses of the host that may be connected to.
+    ///
+    /// # Errors
+    /// [`Denied`] if there is none, or why the name was not resolved.
+    pub(super) async fn addresses(&self) -> Result<Vec<SocketAddr>, Box<dyn Error + Send + Sync>> {
+        let mut own = Vec::new();
+        for host in &self.listeners {
+            let found = timeout(LOOKUP_TIMEOUT, lookup_host((host.as_str(), 0))).await;
+            own.extend(found.into_iter().flatten().flatten().map(|address| destination(address.ip())));
+        }
+
+        let mut refusal = Denied::Never;
+        let mut found = Vec::from_iter(lookup_host((host_of(&self.url), 0)).await?);
+        found.retain(|address| self.check(address.ip(), &own).map_err(|denied| refusal = denied).is_ok());
+        if found.is_empty() { Err(refusal.into()) } else { Ok(found) }
+    }
+
+    /// A node can listen on all addresses of its machine, and only those can be bound here.
+    fn check(&self, address: IpAddr, own: &[IpAddr]) -> Result<(), Denied> {
+        self.allowed.check(address, self.url.scheme() == "https")?;
+        let address = destination(address);
+        let is_own = own.contains(&address) || (!self.listeners.is_empty() && UdpSocket::bind((address, 0)).is_ok());
+        if is_own { Err(Denied::OwnListener) } else { Ok(()) }
+    }
+}
+
+/// The client asks for each new connection to a name.
+impl Resolve for Guard {
+    fn resolve(&self, _: Name) -> Resolving {
+        let guard = self.clone();
+        Box::pin(async move { Ok(Box::new(guard.addresses().await?.into_iter()) as Addrs) })
+    }
+}
+
+fn host_of(url: &Url) -> &str {
+    url.host_str().unwrap_or_default().trim_matches(['[', ']'])
+}
+
+/// The scheme, the host and the port of a URL.
+pub(crate) fn origin_of(url: &str) -> String {
+    Url::parse(url).map(|url| url.origin().ascii_serialization()).unwrap_or_default()
+}
+
+/// An endpoint under one guard. Cheap to clone.
+#[derive(Debug, Clone)]
+pub(super) struct Endpoint {
+    pub(super) guard: Arc<Guard>,
+    http: reqwest::Client,
+}
+
+impl Endpoint {
+    /// # Errors
+    /// A sentence about why the endpoint can get no request.
+    pub(super) async fn new(guard: Guard, push: &Push) -> Result<Self, String> {
+        // The client does not resolve an address, so the guard would not see it.
+        if host_of(&guard.url).parse::<IpAddr>().is_ok() {
+            guard.addresses().await.map_err(|denied| denied.to_string())?;
+        }
+
+        let is_https = guard.url.scheme() == "https";
+        let tls = tokio::task::spawn_blocking(move || outgoing(None, is_https)).await;
+        let tls = tls.map_err(|error| error.to_string())?.map_err(|error| format!("TLS cannot be set up: {error}"))?;
+        let time = Duration::from_millis(push.timeout_ms.into());
+        let guard = Arc::new(guard);
+        let http = reqwest::Client::builder()
+            .http1_only()
+            .no_proxy()
+            .redirect(Policy::none())
+            .dns_resolver(Arc::clone(&guard))
+            .tls_backend_preconfigured(tls)
+            .connect_timeout(CONNECT_TIMEOUT.min(time / 2))
+            .timeout(time)
+            .user_agent(concat!("tidegate/", env!("CARGO_PKG_VERSION")));
+        Ok(Self { guard, http: http.build().map_err(|error| with_causes(&error))? })
+    }
+
+    /// Sends a message once. Of the answer, only the status and two headers count.
+    pub(super) async fn send(&self, node: &Gateway, message: Message, keys: &[SigningKey]) -> (Answer, PushAttempt) {
+        let time = node.now();
+        let begun = Instant::now();
+        let headers = message.signed_headers(keys, time);
+        let sent = self.http.post(self.guard.url.clone()).headers(headers).body(message.body).send().await;
+
+        let (answer, status, error) = match sent {
+            Ok(mut response) => {
+                let status = response.status().as_u16();
+                let wants_no_retry = response.headers().get(RETRY).is_some_and(|value| value == "never");
+                let answer = Answer::of(status, retry_after(response.headers(), node.now()), wants_no_retry);
+
+                let mut read = 0;
+                while read < ANSWER_BYTES_MAX
+                    && let Ok(Some(chunk)) = response.chunk().await
+                {
+                    read += chunk.len();
+                }
+                (answer, Some(status), None)
+            }
+            Err(error) => {
+                (if error.is_connect() { Answer::Unreachable } else { Answer::Broken }, None, Some(reason(&error)))
+            }
+        };
+        let duration_ms = u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX);
+        (answer, PushAttempt { time, id: message.id, records: message.records, duration_ms, status, error })
+    }
+}
+
+/// The deepest cause. The error itself has the URL, which can contain a secret.
+fn reason(error: &reqwest::Error) -> String {
+    match std::iter::successors(error.source(), |cause| (*cause).source()).last() {
+        _ if error.is_timeout() => "no answer in time".to_owned(),
+        cause => cause.map_or_else(|| "the request has failed".to_owned(), ToString::to_string),
+    }
+}
+
+/// Seconds or a date (RFC 9110, section 10.2.3).
+fn retry_after(headers: &HeaderMap, now: Timestamp) -> Option<Duration> {
+    let text = headers.get(RETRY_AFTER)?.to_str().ok()?;
+    let now = UNIX_EPOCH + Duration::from_millis(now.millis().try_into().ok()?);
+    let until = || Some(httpdate::parse_http_date(text).ok()?.duration_since(now).unwrap_or_default());
+    text.parse().ok().map(Duration::from_secs).or_else(until)
+}

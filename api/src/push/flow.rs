@@ -1,0 +1,263 @@
+//! How many requests an endpoint gets, and what its answers do to their records. It has no clock and does no I/O.
+//!
+//! | answer | record | endpoint |
+//! |---|---|---|
+//! | 2xx | acknowledged | one more request at a time |
+//! | 400, 413, 422, 500 | fails | unchanged: bad records must not slow good ones |
+//! | with `Tidegate-Retry: never` | dead letter | unchanged |
+//! | 410 | goes back | the queue is paused |
+//! | 429, 503 | waits | half as many requests; all wait for `Retry-After` |
+//! | another status, a timeout | waits | half as many requests; five for different records open the breaker |
+//! | no connection | waits | half as many requests; five open the breaker |
+//!
+//! A record that waits fails only if it has waited before, and the endpoint has taken others since. So an outage costs
+//! no failure, however long it lasts. A missing connection is never the fault of a record.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use tidegate_cluster::queues::Verdict;
+use tokio::time::Instant;
+
+/// The answers in a row that open the breaker.
+const TROUBLES_MAX: usize = 5;
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(60);
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(3_600);
+/// The waiting records that are remembered.
+const WAITING_MAX: usize = 10_000;
+
+/// What an endpoint has answered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Answer {
+    Delivered,
+    Failed { retry_after: Option<Duration> },
+    Refused,
+    Gone,
+    Throttled { retry_after: Option<Duration> },
+    Broken,
+    Unreachable,
+}
+
+impl Answer {
+    pub(super) fn of(status: u16, retry_after: Option<Duration>, wants_no_retry: bool) -> Self {
+        let retry_after = retry_after.map(|time| time.clamp(PAUSE_MIN, RETRY_AFTER_MAX));
+        match status {
+            200..300 => Self::Delivered,
+            _ if wants_no_retry => Self::Refused,
+            400 | 413 | 422 | 500 => Self::Failed { retry_after },
+            410 => Self::Gone,
+            429 | 503 => Self::Throttled { retry_after },
+            _ => Self::Broken,
+        }
+    }
+
+    /// The name in metrics.
+    pub(super) const fn outcome(self) -> &'static str {
+        match self {
+            Self::Delivered => "delivered",
+            Self::Failed { .. } | Self::Refused | Self::Gone | Self::Broken => "failed",
+            Self::Throttled { .. } => "throttled",
+            Self::Unreachable => "unreachable",
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Flow {
+    concurrency: u32,
+    pub(super) window: u32,
+    under_way: u32,
+    /// No request begins before this.
+    pub(super) not_before: Instant,
+    /// The first records of the last requests in a row that the endpoint has not taken.
+    troubles: Vec<String>,
+    /// The time between two probes, while the breaker is open.
+    probe_pause: Option<Duration>,
+    successes: u64,
+    waiting: HashMap<String, Waited>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Waited {
+    /// Those of the endpoint at that time.
+    successes: u64,
+    pause: Duration,
+}
+
+impl Flow {
+    pub(super) fn new(concurrency: u32, now: Instant) -> Self {
+        Self {
+            concurrency,
+            window: 1,
+            under_way: 0,
+            not_before: now,
+            troubles: Vec::new(),
+            probe_pause: None,
+            successes: 0,
+            waiting: HashMap::new(),
+        }
+    }
+
+    pub(super) fn is_breaker_open(&self) -> bool {
+        self.probe_pause.is_some()
+    }
+
+    /// The number of requests that may begin.
+    pub(super) fn room(&self, now: Instant) -> u32 {
+        if now < self.not_before { 0 } else { self.window.saturating_sub(self.under_way) }
+    }
+
+    pub(super) fn begin(&mut self) {
+        self.under_way += 1;
+    }
+
+    /// Ends a request with the records that have these ids.
+    pub(super) fn end(&mut self, ids: &[&str], answer: Answer, now: Instant) -> Verdict {
+        self.under_way -= 1;
+        let verdict = match answer {
+            Answer::Delivered => Verdict::Ack,
+            Answer::Failed { retry_after } => Verdict::Nack { delay_ms: retry_after.map(|time| millis(time).into()) },
+            Answer::Refused => Verdict::Reject,
+            Answer::Gone => {
+                self.not_before = now + PAUSE_MIN;
+                return Verdict::Release;
+            }
+            Answer::Throttled { .. } | Answer::Broken | Answer::Unreachable => return self.slow_down(ids, answer, now),
+        };
+
+        if answer == Answer::Delivered {
+            self.successes += 1;
+            self.window = self.concurrency.min(self.window + 1);
+            ids.iter().for_each(|id| _ = self.waiting.remove(*id));
+        }
+        self.troubles.clear();
+        if self.probe_pause.take().is_some() {
+            self.not_before = now;
+        }
+        verdict
+    }
+
+    fn slow_down(&mut self, ids: &[&str], answer: Answer, now: Instant) -> Verdict {
+        self.window = (self.window / 2).max(1);
+        let first = ids.first().copied().unwrap_or_default();
+        if self.troubles.len() < TROUBLES_MAX
+            && (answer != Answer::Broken || !self.troubles.iter().any(|id| id == first))
+        {
+            self.troubles.push(first.to_owned());
+        }
+
+        // The requests that were under way when the pause began do not lengthen it.
+        let asked = if let Answer::Throttled { retry_after } = answer { Some(retry_after) } else { None };
+        if self.troubles.len() == TROUBLES_MAX && asked.flatten().is_none() && now >= self.not_before {
+            self.window = 1;
+            self.probe_pause = Some(self.probe_pause.map_or(PAUSE_MIN, doubled));
+            self.not_before = now + self.probe_pause.unwrap_or_default();
+        }
+        self.not_before = self.not_before.max(now + asked.map_or(Duration::ZERO, |time| time.unwrap_or(PAUSE_MIN)));
+
+        let before = ids.iter().filter_map(|id| self.waiting.get(*id)).min_by_key(|waited| waited.successes).copied();
+        if self.waiting.len() >= WAITING_MAX {
+            self.waiting.clear();
+        }
+        let waited = Waited { successes: self.successes, pause: before.map_or(PAUSE_MIN, |it| doubled(it.pause)) };
+        self.waiting.extend(ids.iter().map(|id| ((*id).to_owned(), waited)));
+
+        if answer != Answer::Unreachable && before.is_some_and(|before| before.successes < self.successes) {
+            return Verdict::Nack { delay_ms: None };
+        }
+        // It returns after the endpoint's pause, so that the next request has another record.
+        let own = if self.not_before > now { self.not_before - now + PAUSE_MIN } else { waited.pause };
+        Verdict::Postpone { delay_ms: millis(own) }
+    }
+}
+
+fn doubled(pause: Duration) -> Duration {
+    PAUSE_MAX.min(2 * pause)
+}
+
+fn millis(time: Duration) -> u32 {
+    u32::try_from(time.as_millis()).unwrap_or(u32::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn send(flow: &mut Flow, id: &str, answer: Answer) -> Verdict {
+        let now = flow.not_before;
+        assert!(flow.room(now) > 0);
+        flow.begin();
+        flow.end(&[id], answer, now)
+    }
+
+    #[test]
+    fn statuses_have_their_answers() {
+        let seconds = |count| Some(Duration::from_secs(count));
+        for (status, retry_after, wants_no_retry, answer) in [
+            (204, None, true, Answer::Delivered),
+            (500, seconds(0), false, Answer::Failed { retry_after: seconds(1) }),
+            (422, None, true, Answer::Refused),
+            (410, None, false, Answer::Gone),
+            (429, seconds(9_999), false, Answer::Throttled { retry_after: seconds(3_600) }),
+            (302, None, false, Answer::Broken),
+            (502, seconds(5), false, Answer::Broken),
+        ] {
+            assert_eq!(Answer::of(status, retry_after, wants_no_retry), answer, "{status}");
+        }
+    }
+
+    /// An hour of each kind of outage, with one record and with many.
+    #[test]
+    fn an_outage_costs_no_failure() {
+        for answer in [Answer::Unreachable, Answer::Broken, Answer::Throttled { retry_after: None }] {
+            for records in [1, 3, 1_000] {
+                let start = Instant::now();
+                let mut flow = Flow::new(16, start);
+                (0..20).for_each(|_| assert_eq!(send(&mut flow, "good", Answer::Delivered), Verdict::Ack));
+                assert_eq!(flow.window, 16);
+
+                for attempt in 0..70 {
+                    let verdict = send(&mut flow, &(attempt % records).to_string(), answer);
+                    assert!(
+                        matches!(verdict, Verdict::Postpone { delay_ms: 1_000..=61_000 }),
+                        "{answer:?}: {verdict:?}"
+                    );
+                }
+                let is_open = answer != Answer::Broken || records >= TROUBLES_MAX;
+                assert_eq!((flow.is_breaker_open(), flow.window), (is_open, 1), "{answer:?}");
+                assert_eq!(flow.not_before - start > Duration::from_secs(3_600), is_open);
+
+                send(&mut flow, "0", Answer::Delivered);
+                assert_eq!((flow.is_breaker_open(), flow.window), (false, 2));
+            }
+        }
+    }
+
+    #[test]
+    fn a_record_fails_only_while_others_succeed() {
+        for (answer, fails) in
+            [(Answer::Broken, true), (Answer::Throttled { retry_after: None }, true), (Answer::Unreachable, false)]
+        {
+            let mut flow = Flow::new(16, Instant::now());
+            assert!(matches!(send(&mut flow, "bad", answer), Verdict::Postpone { .. }));
+            send(&mut flow, "good", Answer::Delivered);
+            assert_eq!(send(&mut flow, "bad", answer) == Verdict::Nack { delay_ms: None }, fails, "{answer:?}");
+        }
+    }
+
+    #[test]
+    fn bad_records_do_not_slow_good_ones() {
+        let start = Instant::now();
+        let mut flow = Flow::new(4, start);
+        (0..4).for_each(|_| _ = send(&mut flow, "good", Answer::Delivered));
+        for id in 0..20 {
+            let verdict = send(&mut flow, &id.to_string(), Answer::Failed { retry_after: Some(PAUSE_MAX) });
+            assert_eq!(verdict, Verdict::Nack { delay_ms: Some(60_000) });
+        }
+        assert_eq!(flow.room(start), 4);
+
+        send(&mut flow, "any", Answer::Throttled { retry_after: Some(PAUSE_MAX) });
+        assert_eq!([flow.room(start + PAUSE_MAX - PAUSE_MIN), flow.room(start + PAUSE_MAX)], [0, 2]);
+    }
+}

@@ -1,0 +1,107 @@
+//! The body and the signature of a push, after [Standard Webhooks](https://www.standardwebhooks.com), version 1.
+
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
+use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use bytes::Bytes;
+use ring::{digest, hmac};
+use serde_json::json;
+use tidegate_cluster::queues::{PushFormat, QueueDefinition, SigningKey};
+use tidegate_cluster::{Admission, Error, Job};
+use tidegate_types::Timestamp;
+use uuid::Uuid;
+
+use crate::records::write_jobs::{DeliveryFields, JobWriter, raw_value};
+use crate::records::write_json::ValueFormat;
+use crate::response::counted_body::counted;
+
+const ID: HeaderName = HeaderName::from_static("webhook-id");
+const TIMESTAMP: HeaderName = HeaderName::from_static("webhook-timestamp");
+const SIGNATURE: HeaderName = HeaderName::from_static("webhook-signature");
+
+/// A key as the libraries of Standard Webhooks take it. That of JavaScript needs the padding.
+pub(crate) fn secret_text(key: &SigningKey) -> String {
+    format!("whsec_{}", STANDARD.encode(key.bytes))
+}
+
+/// A request without its signature.
+#[derive(Debug)]
+pub(super) struct Message {
+    /// The same for each attempt with the same records.
+    pub(super) id: String,
+    pub(super) records: usize,
+    headers: HeaderMap,
+    pub(super) body: Bytes,
+}
+
+impl Message {
+    /// # Errors
+    /// [`Error::Overloaded`].
+    pub(super) fn of(
+        queue: &QueueDefinition,
+        jobs: &[Job],
+        now: Timestamp,
+        format: ValueFormat,
+        memory: &Admission,
+    ) -> Result<Self, Error> {
+        let id = id_of(jobs);
+        let is_raw = queue.settings.push.as_ref().is_some_and(|push| push.format == PushFormat::Raw);
+        if let ([job], true) = (jobs, is_raw) {
+            let (mut headers, body) = raw_value(job);
+            // They protect browsers.
+            for name in [CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, X_CONTENT_TYPE_OPTIONS] {
+                headers.remove(name);
+            }
+            return Ok(Self { id, records: 1, headers, body });
+        }
+
+        let head = head("tidegate.records", queue, now);
+        let mut writer = JobWriter::new(head.as_bytes(), jobs.iter().map(|job| &job.record), format, memory)?;
+        jobs.iter().try_for_each(|job| writer.push(&job.record, &DeliveryFields::without_receipt(job)))?;
+        let (body, permit) = writer.finish(b"}}");
+        Ok(Self::json(id, jobs.len(), counted(body, permit.into())))
+    }
+
+    pub(super) fn test(queue: &QueueDefinition, now: Timestamp) -> Self {
+        Self::json(format!("test-{}", Uuid::new_v4()), 0, (head("tidegate.test", queue, now) + "]}}").into())
+    }
+
+    fn json(id: String, records: usize, body: Bytes) -> Self {
+        let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
+        Self { id, records, headers, body }
+    }
+
+    /// The headers of an attempt, with a signature of each key that is valid.
+    pub(super) fn signed_headers(&self, keys: &[SigningKey], now: Timestamp) -> HeaderMap {
+        let seconds = (now.millis() / 1_000).to_string();
+        let valid = keys.iter().filter(|key| key.ends_at.is_none_or(|end| now < end));
+        let signatures = Vec::from_iter(valid.map(|key| sign(&key.bytes, &self.id, &seconds, &self.body))).join(" ");
+
+        let mut headers = self.headers.clone();
+        for (name, text) in [(ID, &self.id), (TIMESTAMP, &seconds), (SIGNATURE, &signatures)] {
+            headers.extend(HeaderValue::from_str(text).ok().map(|value| (name, value)));
+        }
+        headers
+    }
+}
+
+/// The body up to its first record.
+fn head(kind: &str, queue: &QueueDefinition, now: Timestamp) -> String {
+    let time = jiff::Timestamp::from_millisecond(now.millis()).unwrap_or_default();
+    format!(r#"{{"type":"{kind}","timestamp":"{time}","data":{{"queue":{},"records":["#, json!(queue.name))
+}
+
+fn id_of(jobs: &[Job]) -> String {
+    if let [job] = jobs {
+        return job.record.id.clone();
+    }
+    let ids = Vec::from_iter(jobs.iter().map(|job| job.record.id.as_str())).join(" ");
+    format!("batch-{}", URL_SAFE_NO_PAD.encode(&digest::digest(&digest::SHA256, ids.as_bytes()).as_ref()[..18]))
+}
+
+fn sign(key: &[u8], id: &str, seconds: &str, body: &[u8]) -> String {
+    let mut signature = hmac::Context::with_key(&hmac::Key::new(hmac::HMAC_SHA256, key));
+    [id.as_bytes(), b".", seconds.as_bytes(), b".", body].iter().for_each(|part| signature.update(part));
+    format!("v1,{}", STANDARD.encode(signature.sign()))
+}

@@ -1,0 +1,219 @@
+//! The worker that sends the records of one queue to its endpoint.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, OptionFuture};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
+use tidegate_cluster::queues::{Push, PushAttempt, PushStatus, QueueDefinition, StallCause};
+use tidegate_cluster::{Error, Gateway, Job, ReceiveRequest, Received, Settle, StallReport};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::endpoint::{Endpoint, Guard};
+use super::flow::{Answer, Flow};
+use super::message::Message;
+use crate::records::write_json::{ValueFormat, ValueShape};
+use crate::state::ApiState;
+
+/// A lease lasts for the timeout of its request and this.
+const LEASE_MARGIN_MS: u32 = 5_000;
+const RECEIVE_WAIT: Duration = Duration::from_secs(20);
+const ATTEMPTS_KEPT: usize = 100;
+/// The time between two reports, and between two looks at the cluster's configs. It is also the pause after an error.
+const TICK: Duration = Duration::from_millis(500);
+/// How long a receive may still take when the pusher stops.
+const LAST_RECEIVE_WAIT: Duration = Duration::from_millis(200);
+
+pub(super) struct Pusher {
+    state: ApiState,
+    node: Gateway,
+    /// The gateway with the rights of the queue.
+    runner: Gateway,
+    queue: Arc<QueueDefinition>,
+    push: Push,
+    /// `None` while the URL is denied.
+    endpoint: Option<Endpoint>,
+    flow: Flow,
+    requests: JoinSet<Sent>,
+    settling: FuturesUnordered<BoxFuture<'static, ()>>,
+    attempts: VecDeque<PushAttempt>,
+    /// Why no request is sent, and when the next receive may begin.
+    error: Option<(String, Instant)>,
+    is_gone: bool,
+    stall: StallReport,
+}
+
+/// A request that has ended.
+struct Sent {
+    jobs: Vec<Job>,
+    answer: Answer,
+    attempt: PushAttempt,
+}
+
+impl Pusher {
+    pub(super) fn new(state: ApiState, node: Gateway, queue: Arc<QueueDefinition>, push: Push) -> Self {
+        Self {
+            state,
+            runner: node.acting_for(&queue),
+            node,
+            queue,
+            endpoint: None,
+            flow: Flow::new(push.concurrency, Instant::now()),
+            push,
+            requests: JoinSet::new(),
+            settling: FuturesUnordered::new(),
+            attempts: VecDeque::new(),
+            error: None,
+            is_gone: false,
+            stall: StallReport::new(StallCause::Push),
+        }
+    }
+
+    /// Pushes until `stop`, and then ends the requests that are under way.
+    pub(super) async fn run(mut self, stop: CancellationToken) {
+        let mut ticks = interval(TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut receiving = None;
+        loop {
+            let now = Instant::now();
+            if receiving.is_none() && self.endpoint.is_some() && self.error.as_ref().is_none_or(|(_, end)| *end <= now)
+            {
+                receiving = self.receive(self.flow.room(now));
+            }
+            tokio::select! {
+                () = stop.cancelled() => break,
+                Some(received) = OptionFuture::from(receiving.as_mut()) => {
+                    receiving = None;
+                    self.begin(received);
+                }
+                Some(Ok(sent)) = self.requests.join_next() => self.end(sent),
+                Some(()) = self.settling.next() => {}
+                () = sleep_until(self.flow.not_before), if self.flow.not_before > now => {}
+                _ = ticks.tick() => self.tick().await,
+            }
+        }
+
+        // A receive that is dropped while its records are on their way costs them a lease.
+        self.endpoint = None;
+        if let Ok(Some(received)) = timeout(LAST_RECEIVE_WAIT, OptionFuture::from(receiving)).await {
+            self.begin(received);
+        }
+        loop {
+            tokio::select! {
+                Some(sent) = self.requests.join_next() => sent.into_iter().for_each(|sent| self.end(sent)),
+                Some(()) = self.settling.next() => {}
+                else => return,
+            }
+        }
+    }
+
+    /// Asks for the records of so many requests. A batch that has failed is taken apart, so each needs its own receive.
+    fn receive(&self, room: u32) -> Option<BoxFuture<'static, Result<Received, Error>>> {
+        let is_batched = self.push.max_records > 1;
+        let request = ReceiveRequest {
+            max_records: if is_batched { self.push.max_records } else { room } as usize,
+            lease_ms: Some(self.push.timeout_ms + LEASE_MARGIN_MS),
+            max_wait: RECEIVE_WAIT,
+            isolates_failures: is_batched,
+            ..ReceiveRequest::new("push")
+        };
+        let runner = self.runner.clone();
+        let name = self.queue.name.clone();
+        (room > 0).then(|| async move { runner.receive(&name, &request, Vec::new()).await }.boxed())
+    }
+
+    /// Sends received records, as far as the endpoint takes any now.
+    fn begin(&mut self, received: Result<Received, Error>) {
+        let Received { queue, mut jobs, memory, .. } = match received {
+            Ok(received) => received,
+            Err(error) => return self.fail(format!("the records cannot be received: {error}")),
+        };
+        self.error.take_if(|_| self.endpoint.is_some());
+
+        // The definition that the records were received with may send them elsewhere.
+        let is_current = (queue.id, &queue.settings.push) == (self.queue.id, &self.queue.settings.push);
+        let format = ValueFormat { shape: ValueShape::Auto, json_depth: self.state.limits().json_depth };
+        let memory = Arc::new(memory);
+        while let Some(endpoint) = self.endpoint.clone().filter(|_| is_current && !jobs.is_empty())
+            && self.flow.room(Instant::now()) > 0
+        {
+            let count = jobs.len().min(self.push.max_records as usize);
+            let Ok(message) =
+                Message::of(&self.queue, &jobs[..count], self.node.now(), format, self.runner.in_flight())
+            else {
+                self.fail("the node has no memory for the next request".to_owned());
+                break;
+            };
+
+            let jobs = Vec::from_iter(jobs.drain(..count));
+            let node = self.node.clone();
+            let queue = Arc::clone(&self.queue);
+            let memory = Arc::clone(&memory);
+            self.flow.begin();
+            self.requests.spawn(async move {
+                let (answer, attempt) = endpoint.send(&node, message, &queue.signing_keys).await;
+                drop(memory);
+                Sent { jobs, answer, attempt }
+            });
+        }
+        self.node.give_back(&queue, jobs.iter().map(|job| job.delivery.receipt));
+    }
+
+    fn fail(&mut self, detail: String) {
+        self.error = Some((detail, Instant::now() + TICK));
+    }
+
+    fn end(&mut self, Sent { jobs, answer, attempt }: Sent) {
+        metrics::counter!("tidegate_queue_pushes_total", "outcome" => answer.outcome()).increment(1);
+        let ids = Vec::from_iter(jobs.iter().map(|job| job.record.id.as_str()));
+        let verdict = self.flow.end(&ids, answer, Instant::now());
+        self.is_gone |= answer == Answer::Gone;
+
+        let error = (answer != Answer::Delivered).then(|| describe(&attempt));
+        let verdicts = Vec::from_iter(jobs.iter().map(|job| Settle {
+            receipt: job.delivery.receipt,
+            verdict,
+            error: error.clone(),
+        }));
+        self.attempts.push_front(attempt);
+        self.attempts.truncate(ATTEMPTS_KEPT);
+
+        // Without its verdict a record is sent again, under the same id.
+        let node = self.node.clone();
+        let queue = Arc::clone(&self.queue);
+        self.settling.push(async move { _ = node.settle_held(&queue, verdicts).await }.boxed());
+    }
+
+    /// Follows the cluster's configs, and tells the coordinator how the pushes fare.
+    async fn tick(&mut self) {
+        let guard = Guard::new(&self.state, &self.node, &self.push.url);
+        if self.endpoint.as_ref().is_none_or(|endpoint| guard.as_ref() != Ok(&*endpoint.guard)) {
+            let endpoint = async { Endpoint::new(guard?, &self.push).await }.await;
+            self.error = None;
+            self.endpoint = endpoint.map_err(|detail| self.fail(format!("the URL is refused: {detail}"))).ok();
+        }
+
+        let is_breaker_open = self.flow.is_breaker_open();
+        let last = self.attempts.front().filter(|_| is_breaker_open);
+        let down = last.map(|attempt| format!("the endpoint is down, and gets only probes: {}", describe(attempt)));
+        let gone = self.is_gone.then(|| "the endpoint has answered 410, so the queue is paused".to_owned());
+        let stall = gone.or(self.error.clone().map(|(detail, _)| detail)).or(down);
+        self.stall.set(&self.node, &self.queue, stall).await;
+
+        let status = PushStatus { is_breaker_open, window: self.flow.window, attempts: self.attempts.clone().into() };
+        self.node.report_pushes(&self.queue, status);
+        if self.is_gone {
+            // After an error, the next tick tries again.
+            let _ = self.node.pause_pushes(&self.queue).await;
+        }
+    }
+}
+
+fn describe(attempt: &PushAttempt) -> String {
+    let status = || attempt.status.map(|status| format!("the endpoint has answered {status}"));
+    attempt.error.clone().or_else(status).unwrap_or_default()
+}

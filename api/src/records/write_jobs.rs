@@ -1,0 +1,137 @@
+//! The records of queues as JSON: each is a fetched record with further fields.
+
+use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use bytes::Bytes;
+use serde::Serialize;
+use tidegate_cluster::{Admission, Error, Job, Permit, QueueRecord};
+use tidegate_types::Encoding;
+
+use super::write_json::{RecordWriter, ValueFormat};
+use super::write_value::{self, FoundRecord};
+use crate::headers::number_value;
+
+/// The further fields of a record take less than this, in bytes.
+const FIELD_BYTES: usize = 256;
+
+const ID: HeaderName = HeaderName::from_static("record-id");
+const TOPIC: HeaderName = HeaderName::from_static("record-topic");
+const PARTITION: HeaderName = HeaderName::from_static("record-partition");
+const OFFSET: HeaderName = HeaderName::from_static("record-offset");
+const DELIVERY: HeaderName = HeaderName::from_static("delivery");
+
+/// The fields that a delivery adds to a record.
+#[derive(Debug, Serialize)]
+pub(crate) struct DeliveryFields<'j> {
+    id: &'j str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    receipt: Option<&'j str>,
+    delivery: u32,
+}
+
+impl<'j> DeliveryFields<'j> {
+    pub(crate) fn of(job: &'j Job) -> Self {
+        Self { id: &job.record.id, receipt: Some(&job.receipt), delivery: job.delivery.number }
+    }
+
+    pub(crate) fn without_receipt(job: &'j Job) -> Self {
+        Self { receipt: None, ..Self::of(job) }
+    }
+}
+
+/// Writes a JSON text with a list of records in it.
+#[derive(Debug)]
+pub(crate) struct JobWriter {
+    out: Vec<u8>,
+    writer: RecordWriter,
+    /// Where the list begins.
+    start: usize,
+}
+
+impl JobWriter {
+    /// `head` is the text up to the first element of the list. `admission` counts the memory.
+    ///
+    /// # Errors
+    /// [`Error::Overloaded`].
+    pub(crate) fn new<'r>(
+        head: &[u8],
+        records: impl Iterator<Item = &'r QueueRecord>,
+        format: ValueFormat,
+        admission: &Admission,
+    ) -> Result<Self, Error> {
+        let estimates = records.map(|record| record.record.get().content_bytes() + FIELD_BYTES);
+        let capacity = head.len() + estimates.sum::<usize>() + 2 * FIELD_BYTES;
+        let writer = RecordWriter::new(format, usize::MAX, admission.admit(capacity)?);
+
+        let mut out = Vec::with_capacity(capacity);
+        out.extend_from_slice(head);
+        Ok(Self { out, writer, start: head.len() })
+    }
+
+    /// Adds a record with the fields of `more`, which must have one.
+    ///
+    /// # Errors
+    /// [`Error::Overloaded`].
+    pub(crate) fn push(&mut self, record: &QueueRecord, more: &impl Serialize) -> Result<(), Error> {
+        self.begin(record);
+        self.writer.write(&mut self.out, &record.record.get())?;
+        self.add_fields(more);
+        Ok(())
+    }
+
+    /// As [`JobWriter::push`], without the value and the headers.
+    pub(crate) fn push_omitted(&mut self, record: &QueueRecord, more: &impl Serialize, bytes: usize) {
+        self.begin(record);
+        self.writer.write_omitted(&mut self.out, &record.record.get(), &record.partition, bytes);
+        self.add_fields(more);
+    }
+
+    /// Takes the elements so far out of the list.
+    pub(crate) fn take(&mut self) -> Vec<u8> {
+        self.out.split_off(self.start)
+    }
+
+    /// Ends the list, and adds `tail`.
+    pub(crate) fn finish(mut self, tail: &[u8]) -> (Vec<u8>, Permit) {
+        self.out.push(b']');
+        self.out.extend_from_slice(tail);
+        (self.out, self.writer.into_permit())
+    }
+
+    fn begin(&mut self, QueueRecord { partition: at, .. }: &QueueRecord) {
+        if self.out.len() > self.start {
+            self.out.push(b',');
+        }
+        self.writer.begin_partition(Some(&at.topic), at.partition, Encoding::Unknown);
+    }
+
+    fn add_fields(&mut self, more: &impl Serialize) {
+        self.out.pop();
+        let brace = self.out.len();
+        // Strings and numbers can always be written.
+        let _ = serde_json::to_writer(&mut self.out, more);
+        self.out[brace] = b',';
+    }
+}
+
+/// The fields of an object with a comma before them, as they follow a list. The object must have a field.
+pub(crate) fn further_fields(object: &impl Serialize) -> Vec<u8> {
+    let mut text = serde_json::to_vec(object).unwrap_or_default();
+    text.first_mut().into_iter().for_each(|brace| *brace = b',');
+    text
+}
+
+/// The value of a delivered record as a body, and the headers that describe it.
+pub(crate) fn raw_value(job: &Job) -> (HeaderMap, Bytes) {
+    let QueueRecord { id, partition: at, record } = &job.record;
+    let record = record.get();
+    let found = FoundRecord::from(&record);
+
+    let mut headers = write_value::headers(&found);
+    for (name, text) in [(ID, id.as_str()), (TOPIC, at.topic.as_str())] {
+        headers.extend(HeaderValue::from_str(text).ok().map(|value| (name, value)));
+    }
+    headers.insert(PARTITION, number_value(at.partition.get()));
+    headers.insert(OFFSET, number_value(record.offset.get()));
+    headers.insert(DELIVERY, number_value(job.delivery.number));
+    (headers, found.value.unwrap_or_default())
+}

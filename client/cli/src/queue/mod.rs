@@ -1,0 +1,267 @@
+//! `queue …`: manages queues, and runs workers.
+
+mod settings;
+mod show;
+mod work;
+
+use serde_json::json;
+use tidegate_client::Client;
+use tidegate_client::queue::{DeadLetters, Peek, Queue, QueueSeek, QueueSettings};
+
+use self::settings::{Settings, parse_start};
+use crate::failure::Failure;
+use crate::invocation::Invocation;
+use crate::security::words::safe;
+use crate::terminal::numbers::things;
+use crate::terminal::output::Output;
+
+/// The subcommands of `queue`.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum QueueCommand {
+    /// Create a queue and its dead-letter topic, unless it exists with these settings
+    #[command(after_help = "Examples:\n  tidegate queue create mail -t orders\n  \
+        tidegate queue create billing -t orders --order key --filter 'value.total > 0'\n  \
+        tidegate queue create hooks -t orders --push https://example.com/hooks")]
+    #[command(mut_arg("topics", |topics| topics.required(true)))]
+    Create {
+        /// The queue's name
+        queue: String,
+        /// `key`: the records of a key one after the other; `priority`: the highest first [default: none]
+        #[arg(long, value_name = "ORDER", value_parser = ["none", "key", "priority"], hide_possible_values = true)]
+        order: Option<String>,
+        /// Only records for which this CEL expression is true
+        #[arg(long, value_name = "EXPRESSION")]
+        filter: Option<String>,
+        /// Deliver nothing until `queue resume`
+        #[arg(long)]
+        paused: bool,
+        #[command(flatten)]
+        settings: Box<Settings>,
+    },
+    /// List the queues with their figures
+    #[command(after_help = "Examples:\n  tidegate queue list")]
+    List,
+    /// Show a queue's settings, its figures, and the keys with the most records
+    #[command(after_help = "Examples:\n  tidegate queue describe mail")]
+    Describe(Name),
+    /// Change the settings of a queue
+    #[command(after_help = "Examples:\n  tidegate queue alter mail --lease 2m --max-deliveries 5")]
+    Alter {
+        /// The queue's name
+        queue: String,
+        /// Remove the endpoint and its secret
+        #[arg(long, conflicts_with = "push")]
+        no_push: bool,
+        #[command(flatten)]
+        settings: Box<Settings>,
+    },
+    /// Delete a queue. Its topics stay, also that of its dead letters
+    #[command(after_help = "Examples:\n  tidegate queue delete mail --yes")]
+    Delete {
+        /// The queue's name
+        queue: String,
+        /// Make the change
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Stop the deliveries of a queue. Workers can still settle their records
+    #[command(after_help = "Examples:\n  tidegate queue pause mail")]
+    Pause(Name),
+    /// Let a paused queue deliver again
+    #[command(after_help = "Examples:\n  tidegate queue resume mail")]
+    Resume(Name),
+    /// Forget the open records of a queue, and read from another place on
+    #[command(
+        after_help = "Examples:\n  tidegate queue seek mail --to end --yes\n  tidegate queue seek mail --to 2h --yes"
+    )]
+    Seek {
+        /// The queue's name
+        queue: String,
+        /// Where it goes on: start, end, or a time (@2026-11-21T07:00, 1h for an hour ago)
+        #[arg(long, value_name = "PLACE", value_parser = parse_start)]
+        to: QueueSeek,
+        /// Only in this topic
+        #[arg(short, long, value_name = "NAME")]
+        topic: Option<String>,
+        /// Make the change
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Show open records without leasing them
+    #[command(after_help = "Examples:\n  tidegate queue peek mail\n  tidegate queue peek mail --state timed\n  \
+        tidegate queue peek billing --key u17")]
+    Peek {
+        /// The queue's name
+        queue: String,
+        /// Only records in this state [default without --key: ready]
+        #[arg(long, value_name = "STATE", value_parser = ["ready", "waiting", "timed", "leased", "dying"])]
+        state: Option<String>,
+        /// With the order `key`: only the records of this key
+        #[arg(short, long, value_name = "KEY", allow_hyphen_values = true)]
+        key: Option<String>,
+        /// Show at most this number of records
+        #[arg(short = 'n', long, value_name = "N", default_value_t = 20)]
+        limit: usize,
+    },
+    /// Show the dead letters that are neither redriven nor discarded
+    #[command(after_help = "Examples:\n  tidegate queue dead mail\n  tidegate queue dead mail --from 20 -o ndjson")]
+    Dead {
+        /// The queue's name
+        queue: String,
+        /// Begin at this offset of the dead-letter topic
+        #[arg(long, value_name = "OFFSET")]
+        from: Option<u64>,
+        /// Show at most this number of dead letters
+        #[arg(short = 'n', long, value_name = "N", default_value_t = 20)]
+        limit: usize,
+    },
+    /// Deliver dead letters again
+    #[command(after_help = "Examples:\n  tidegate queue redrive mail --all\n  tidegate queue redrive mail 17 18")]
+    Redrive(Letters),
+    /// Give dead letters up. They stay in their topic
+    #[command(after_help = "Examples:\n  tidegate queue discard mail 17\n  tidegate queue discard mail --before 100")]
+    Discard(Letters),
+    /// Make a new secret for the pushes of a queue. The last one signs too for 24 hours
+    #[command(after_help = "Examples:\n  tidegate queue rotate-secret hooks")]
+    RotateSecret(Name),
+    /// Send a signed request without records to the endpoint of a queue; exit code 6 unless it succeeds
+    #[command(after_help = "Examples:\n  tidegate queue test-push hooks")]
+    TestPush(Name),
+    /// Run a command for each record
+    Work(work::Arguments),
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Name {
+    /// The queue's name
+    queue: String,
+}
+
+#[derive(Debug, clap::Args)]
+#[command(group(clap::ArgGroup::new("letters").required(true)))]
+pub(crate) struct Letters {
+    /// The queue's name
+    queue: String,
+    /// Offsets in the dead-letter topic, as `queue dead` shows them
+    #[arg(value_name = "OFFSET", group = "letters")]
+    offsets: Vec<u64>,
+    /// All before this offset
+    #[arg(long, value_name = "OFFSET", group = "letters")]
+    before: Option<u64>,
+    /// All that are there
+    #[arg(long, group = "letters")]
+    all: bool,
+}
+
+impl Letters {
+    fn chosen(&self) -> DeadLetters {
+        match self.before {
+            Some(offset) => DeadLetters::Before(offset),
+            None if self.all => DeadLetters::All,
+            None => DeadLetters::At(self.offsets.clone()),
+        }
+    }
+}
+
+pub(crate) fn run(command: &QueueCommand, invocation: &Invocation) -> Result<(), Failure> {
+    if let QueueCommand::Work(arguments) = command {
+        return work::run(arguments, invocation);
+    }
+    invocation.block_on(
+        invocation.watched(async { Box::pin(call(command, &invocation.client()?, &invocation.output)).await }),
+    )
+}
+
+async fn call(command: &QueueCommand, client: &Client, output: &Output) -> Result<(), Failure> {
+    match command {
+        QueueCommand::Create { queue, order, filter, paused, settings } => {
+            let mut settings = settings.to_change();
+            settings.order.clone_from(order);
+            settings.filter.clone_from(filter);
+            settings.paused = paused.then_some(true);
+            let (queue, is_new) = client.ensure_queue(queue, &settings).await?;
+            changed(&queue, if is_new { "is created" } else { "exists with these settings" }, output)
+        }
+        QueueCommand::List => show::list(&client.list_queues().await?, output),
+        QueueCommand::Describe(Name { queue }) => show::describe(&client.describe_queue(queue).await?, output),
+        QueueCommand::Alter { queue, no_push, settings } => alter(client, queue, settings, *no_push, output).await,
+        QueueCommand::Delete { queue, yes } => {
+            confirm(client, queue, *yes, "deleted").await?;
+            client.delete_queue(queue).await?;
+            output.change(&json!({"name": queue, "deleted": true}), &format!("queue {queue} is deleted"))
+        }
+        QueueCommand::Pause(Name { queue }) | QueueCommand::Resume(Name { queue }) => {
+            let is_paused = matches!(command, QueueCommand::Pause(_));
+            let change = QueueSettings { paused: Some(is_paused), ..QueueSettings::default() };
+            changed(
+                &client.alter_queue(queue, &change).await?,
+                if is_paused { "is paused" } else { "delivers" },
+                output,
+            )
+        }
+        QueueCommand::Seek { queue, to, topic, yes } => {
+            confirm(client, queue, *yes, "moved").await?;
+            client.seek_queue(queue, to, topic.as_deref()).await?;
+            output.change(&json!({"name": queue, "moved": true}), &format!("queue {queue} is moved"))
+        }
+        QueueCommand::Peek { queue, state, key, limit } => {
+            let peek = Peek { state: state.clone(), key: key.clone(), offset: None, max_records: Some(*limit) };
+            show::open_records(&client.peek_queue(queue, &peek).await?, output)
+        }
+        QueueCommand::Dead { queue, from, limit } => {
+            let peek = Peek { state: Some("dead".to_owned()), key: None, offset: *from, max_records: Some(*limit) };
+            show::dead_letters(&client.peek_queue(queue, &peek).await?, output)
+        }
+        QueueCommand::Redrive(it) => counted(client.redrive(&it.queue, &it.chosen()).await?, "redriven", output),
+        QueueCommand::Discard(it) => counted(client.discard(&it.queue, &it.chosen()).await?, "discarded", output),
+        QueueCommand::RotateSecret(Name { queue }) => {
+            let secret = client.rotate_push_secret(queue).await?;
+            output.result(&json!({"signing_secret": secret}), |_| safe(&secret))
+        }
+        QueueCommand::TestPush(Name { queue }) => {
+            let attempt = client.test_push(queue).await?;
+            output.result(&attempt, |_| show::answer(&attempt))?;
+            if matches!(attempt.status, Some(200..300)) { Ok(()) } else { Err(Failure::CheckFailed) }
+        }
+        // `run` has handled it.
+        QueueCommand::Work(_) => Ok(()),
+    }
+}
+
+async fn alter(client: &Client, queue: &str, flags: &Settings, no_push: bool, output: &Output) -> Result<(), Failure> {
+    let change = flags.to_change();
+    if change == QueueSettings::default() && !no_push {
+        return Err(Failure::Usage("name a setting to change; --help lists them".to_owned()));
+    }
+    if no_push {
+        client.delete_push(queue).await?;
+    }
+    changed(&client.alter_queue(queue, &change).await?, "is changed", output)
+}
+
+/// A new secret is the result, so that a script can keep it.
+fn changed(queue: &Queue, what: &str, output: &Output) -> Result<(), Failure> {
+    output.change(queue, &format!("queue {} {what}", safe(&queue.name)))?;
+    match &queue.signing_secret {
+        Some(secret) if !output.format().is_for_programs() => {
+            output.note("this secret signs its pushes, and is not shown again:");
+            output.text(&safe(secret))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn counted(count: u64, what: &str, output: &Output) -> Result<(), Failure> {
+    output.change(&json!({"count": count}), &format!("{} {what}", things(count, "dead letter")))
+}
+
+/// Without `--yes`, tells what is at stake.
+async fn confirm(client: &Client, name: &str, is_confirmed: bool, what: &str) -> Result<(), Failure> {
+    if is_confirmed {
+        return Ok(());
+    }
+    let status = client.describe_queue(name).await?.status.unwrap_or_default();
+    let open = status.unread + status.ready + status.waiting + status.timed + status.leased + status.dying;
+    let open = things(open, "unfinished record");
+    Err(Failure::Unconfirmed(format!("queue {name} has {open}, and was not {what}; confirm with --yes")))
+}

@@ -1,0 +1,287 @@
+//! Creating, changing and deleting queues.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidegate_types::limits::BATCH_BYTES_MAX;
+use tidegate_types::{ErrorCode, GroupId, TopicId, TopicName};
+use uuid::Uuid;
+
+use super::settings::{QueueChange, QueueStart, differences};
+use crate::coordinator::StateMachine as _;
+use crate::error::{Error, QueueError};
+use crate::expression::Expression;
+use crate::gateway::topics::violation;
+use crate::gateway::{Gateway, NewTopic, Work};
+use crate::metadata::command::{Command, CommandRejection};
+use crate::metadata::queue::{QueueDefinition, QueueId, QueueSettings, RunsAs, SigningKey, Start};
+use crate::metadata::version;
+use crate::queues::host::QueueCoordinator;
+use crate::security::{Operation, Resource};
+
+/// The attempts of a change that other changes overtake.
+const ATTEMPTS_MAX: usize = 10;
+/// How long a replaced key still signs.
+const OLD_KEY_TIME: Duration = Duration::from_secs(24 * 3_600);
+/// Dead letters are kept for 30 days.
+const DEAD_LETTER_RETENTION_MS: &str = "2592000000";
+
+/// A queue after a request that may have changed it.
+#[derive(Debug, Clone)]
+pub struct ChangedQueue {
+    /// The queue.
+    pub queue: Arc<QueueDefinition>,
+    /// Whether the request has created it.
+    pub is_new: bool,
+    /// The key that the request has made. It is shown only once.
+    pub new_key: Option<SigningKey>,
+}
+
+impl Gateway {
+    /// Creates a queue and its dead-letter topic, unless it exists as requested. Only the given fields are compared.
+    /// Its start in each partition is stored with it.
+    ///
+    /// # Errors
+    /// [`Error::QueueDiffers`], [`Error::Invalid`], [`Error::TopicNotFound`], [`QueueError::NameOfGroup`], the errors
+    /// of [`Gateway::create_topic`]; [`Error::ClusterChangeRefused`] before cluster version 9.
+    pub async fn ensure_queue(&self, name: &GroupId, change: &QueueChange) -> Result<ChangedQueue, Error> {
+        self.authorize(Operation::Read, Resource::group(name.as_str()))?;
+        if !self.metadata().image.has_queues() {
+            return Err(refusal(CommandRejection::VersionTooLow { needed: version::QUEUES }));
+        }
+
+        for _ in 0..ATTEMPTS_MAX {
+            if let Ok(queue) = self.queue(name) {
+                let differences = differences(&change.applied_to(&queue.settings)?, &queue.settings);
+                if !differences.is_empty() {
+                    return Err(Error::QueueDiffers { queue: name.clone(), differences });
+                }
+                return Ok(ChangedQueue { queue, is_new: false, new_key: None });
+            }
+            if let Some(created) = Box::pin(self.create_queue(name, change)).await? {
+                return Ok(created);
+            }
+        }
+        Err(refusal(CommandRejection::QueueChanged))
+    }
+
+    /// `None` if another request was faster.
+    async fn create_queue(&self, name: &GroupId, change: &QueueChange) -> Result<Option<ChangedQueue>, Error> {
+        let settings = change.of_new(name)?;
+        if settings.push.is_some() {
+            self.authorize(Operation::AlterConfigs, Resource::group(name.as_str()))?;
+        }
+        if let Some(source) = settings.filter.clone() {
+            let compiled = self.compute(Work::Unpacking, move || Expression::compile(&source).map(drop)).await?;
+            compiled.map_err(|detail| violation("/filter", "invalid-expression", detail))?;
+        }
+        match self.describe_group(name).await {
+            Ok(_) => return Err(QueueError::NameOfGroup(name.clone()).into()),
+            Err(error) if error.code() == ErrorCode::GroupNotFound => {}
+            Err(error) => return Err(error),
+        }
+
+        let (high, low) = Uuid::new_v4().as_u64_pair();
+        let queue = QueueDefinition {
+            id: QueueId(high ^ low),
+            name: name.clone(),
+            revision: 0,
+            created_at: self.now(),
+            owner: self.owner(),
+            runs_as: None,
+            starts: BTreeMap::new(),
+            settings,
+            signing_keys: Vec::new(),
+        };
+        self.put_queue(queue, None, change).await
+    }
+
+    /// Changes a queue. `push` is replaced as a whole. The open records of a topic that is taken out are skipped.
+    ///
+    /// # Errors
+    /// [`QueueError::NotFound`]; [`Error::Invalid`], also for another `order` or `filter`; else as
+    /// [`Gateway::ensure_queue`].
+    pub async fn alter_queue(&self, name: &GroupId, change: &QueueChange) -> Result<ChangedQueue, Error> {
+        self.authorize(Operation::AlterConfigs, Resource::group(name.as_str()))?;
+        self.change_queue(name, |_| change.clone()).await
+    }
+
+    /// As [`Gateway::alter_queue`], without its right. `change_of` gets the present settings.
+    pub(super) async fn change_queue(
+        &self,
+        name: &GroupId,
+        change_of: impl Fn(&QueueSettings) -> QueueChange,
+    ) -> Result<ChangedQueue, Error> {
+        for _ in 0..ATTEMPTS_MAX {
+            let known = self.metadata().image.queues.get(name).cloned();
+            let known = known.ok_or_else(|| QueueError::NotFound(name.clone()))?;
+            let change = change_of(&known.settings);
+            let settings = change.applied_to(&known.settings)?;
+
+            let mut changed = differences(&settings, &known.settings).into_iter().map(|it| it.pointer);
+            if let Some(pointer) = changed.find(|pointer| matches!(pointer.as_str(), "/order" | "/filter")) {
+                return Err(violation(
+                    &pointer,
+                    "fixed",
+                    "it is fixed when the queue is created; create another queue",
+                ));
+            }
+
+            let queue = QueueDefinition { revision: known.revision + 1, settings, ..QueueDefinition::clone(&known) };
+            if let Some(changed) = Box::pin(self.put_queue(queue, Some(&known.settings), &change)).await? {
+                return Ok(changed);
+            }
+        }
+        Err(refusal(CommandRejection::QueueChanged))
+    }
+
+    /// Gives a queue that pushes a new signing key. The last one signs for another 24 hours.
+    ///
+    /// # Errors
+    /// [`QueueError::NotFound`]; [`Error::Invalid`] if the queue does not push.
+    pub async fn rotate_signing_key(&self, name: &GroupId) -> Result<SigningKey, Error> {
+        for _ in 0..ATTEMPTS_MAX {
+            let known = self.queue_for(Operation::AlterConfigs, name)?;
+            let Some(last) = known.signing_keys.first() else {
+                return Err(violation("", "no-push", "the queue does not push, so it signs nothing"));
+            };
+
+            let new = new_key()?;
+            let signing_keys = vec![new, SigningKey { ends_at: Some(self.now().after(OLD_KEY_TIME)), ..*last }];
+            let queue =
+                QueueDefinition { revision: known.revision + 1, signing_keys, ..QueueDefinition::clone(&known) };
+            if self.propose_queue(Command::PutQueue(Box::new(queue))).await? {
+                return Ok(new);
+            }
+        }
+        Err(refusal(CommandRejection::QueueChanged))
+    }
+
+    /// Deletes a queue and its state. Its topics stay, also that of its dead letters.
+    ///
+    /// # Errors
+    /// [`QueueError::NotFound`], or the error of the quorum.
+    pub async fn delete_queue(&self, name: &GroupId) -> Result<(), Error> {
+        let queue = self.queue_for(Operation::Delete, name)?;
+        let is_deleted = self.propose_queue(Command::DeleteQueue { id: queue.id }).await?;
+        if is_deleted { Ok(()) } else { Err(QueueError::NotFound(name.clone()).into()) }
+    }
+
+    /// Completes a definition whose settings have been `before`, and stores it. `None` if the queue has changed.
+    async fn put_queue(
+        &self,
+        mut queue: QueueDefinition,
+        before: Option<&QueueSettings>,
+        change: &QueueChange,
+    ) -> Result<Option<ChangedQueue>, Error> {
+        let settings = &queue.settings;
+        if before.is_none() && settings.topics.is_empty() {
+            return Err(violation("/topics", "empty", "a queue needs at least one topic"));
+        }
+
+        // A caller that names the same endpoint again takes it over, for example from a user who is gone.
+        let has_destination = change.dead_letter_topic.is_some() || change.push.is_some();
+        let sends_elsewhere = settings.dead_letter_topic.is_some() || settings.push.is_some();
+        let is_new_topic = |topic: &&TopicName| before.is_none_or(|before| !before.topics.contains(*topic));
+        self.authorize_reading(settings.topics.iter().filter(is_new_topic).map(TopicName::as_str))?;
+        let takes_over = before.is_none() || (has_destination && sends_elsewhere);
+        if takes_over {
+            self.authorize_reading(settings.topics.iter().map(TopicName::as_str))?;
+            queue.runs_as = self.runs_as();
+        }
+
+        let image = self.metadata().image;
+        let current = Vec::from_iter(settings.topics.iter().filter_map(|name| Some(image.topic(name.as_str())?.id)));
+        queue.starts.retain(|topic, _| current.contains(topic));
+        queue.starts.extend(self.starts_in(settings.topics.iter().filter(is_new_topic), change.from).await?);
+
+        if let Some(topic) = settings.dead_letter_topic.as_ref().filter(|_| takes_over) {
+            self.ensure_dead_letter_topic(&queue.name, topic).await?;
+        }
+        self.internal_topic(QueueCoordinator::TOPIC).await?;
+
+        let needs_key = settings.push.is_some() && queue.signing_keys.is_empty();
+        let new_key = needs_key.then(new_key).transpose()?;
+        queue.signing_keys.extend(new_key);
+        queue.signing_keys.retain(|_| settings.push.is_some());
+
+        let is_stored = self.propose_queue(Command::PutQueue(Box::new(queue.clone()))).await?;
+        Ok(is_stored.then(|| ChangedQueue { queue: Arc::new(queue), is_new: before.is_none(), new_key }))
+    }
+
+    fn runs_as(&self) -> Option<RunsAs> {
+        let host = self.host().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
+        self.owner().map(|principal| RunsAs { principal, groups: self.identity().groups.clone(), host })
+    }
+
+    async fn starts_in(
+        &self,
+        topics: impl Iterator<Item = &TopicName>,
+        from: QueueStart,
+    ) -> Result<BTreeMap<TopicId, Vec<Start>>, Error> {
+        let mut starts = BTreeMap::new();
+        for name in topics {
+            let topic = self.topic(name.as_str())?;
+            starts.insert(topic.id, self.find_starts(&topic, from).await?);
+        }
+        Ok(starts)
+    }
+
+    async fn ensure_dead_letter_topic(&self, queue: &GroupId, name: &TopicName) -> Result<(), Error> {
+        self.authorize(Operation::Write, Resource::topic(name.as_str()))?;
+        let image = self.metadata().image;
+        let mut others = image.queues.values().filter(|other| other.name != *queue);
+        if others.any(|other| other.settings.dead_letter_topic.as_ref() == Some(name)) {
+            return Err(refusal(CommandRejection::DeadLetterTopicInUse));
+        }
+
+        match image.topic(name.as_str()) {
+            Some(topic) if topic.config.cleanup_policy.compact => {
+                let detail = format!("the topic '{name}' is compacted, so it would lose dead letters");
+                Err(violation("/dead_letter_topic", "compacted-topic", detail))
+            }
+            Some(_) => Ok(()),
+            None => {
+                let config = [
+                    ("cleanup.policy", "delete"),
+                    ("durability", "fsync"),
+                    ("max.message.bytes", &BATCH_BYTES_MAX.to_string()),
+                    ("retention.ms", DEAD_LETTER_RETENTION_MS),
+                ];
+                let config = BTreeMap::from(config.map(|(name, value)| (name.to_owned(), value.to_owned())));
+                let new = NewTopic { name: name.clone(), partitions: Some(1), replication_factor: None, config };
+                match self.create_topic(new).await {
+                    Ok(_) | Err(Error::TopicExists(_)) => Ok(()),
+                    Err(error) => Err(error),
+                }
+            }
+        }
+    }
+
+    /// Returns false if the queue has changed. This node then knows of that change.
+    async fn propose_queue(&self, command: Command) -> Result<bool, Error> {
+        match self.broker.propose(command).await? {
+            Ok(version) => self.broker.spread(version).await,
+            Err(CommandRejection::QueueChanged) if self.broker.logs().confirm_metadata().await => return Ok(false),
+            Err(CommandRejection::QueueChanged) => return Err(Error::NoController),
+            Err(rejection) => return Err(refusal(rejection)),
+        }
+        Ok(true)
+    }
+}
+
+fn new_key() -> Result<SigningKey, Error> {
+    let mut bytes = [0; 32];
+    getrandom::fill(&mut bytes).map_err(|error| Error::Internal(format!("there are no random bytes: {error}")))?;
+    Ok(SigningKey { bytes, ends_at: None })
+}
+
+fn refusal(rejection: CommandRejection) -> Error {
+    match rejection {
+        CommandRejection::DeadLetterTopicInUse => violation("/dead_letter_topic", "in-use", rejection.to_string()),
+        CommandRejection::QueueChanged => Error::Overloaded { what: "changes of the queue" },
+        _ => Error::ClusterChangeRefused(rejection.to_string()),
+    }
+}

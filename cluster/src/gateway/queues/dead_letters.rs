@@ -1,0 +1,220 @@
+//! Copies the dying records of a queue to its dead-letter topic.
+//!
+//! ```text
+//!   Dying is stored ─> the copy is acknowledged ─> Finished is stored, and the key goes on
+//! ```
+//!
+//! After a crash before the last step, the next coordinator copies the record again. The topic recognises the copy by
+//! its idempotency key.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidegate_types::record::Header;
+use tidegate_types::record::schedule::Schedule;
+use tidegate_types::{Encoding, Limits, PartitionIndex, Record, TopicName};
+use tokio::time::sleep;
+
+use super::duties::{ERROR_PAUSE, StallReport, WORK_WAIT};
+use super::read::{QueueRecord, Reader, header};
+use crate::error::Error;
+use crate::gateway::{Gateway, NewRecord, PendingProduce, ProduceError, ProduceOptions, RequestIdentity};
+use crate::metadata::image::Topic;
+use crate::metadata::queue::{QueueDefinition, QueueId};
+use crate::queues::host::calls::{Burials, LossReport, QueueCall, Reply};
+use crate::queues::{Address, DeadLetter, DeadReason, End, Loss, SourceIndex, StallCause};
+use crate::security::{Operation, Resource};
+
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+/// A round ends after so many bytes, which the queue of a partition takes.
+const ROUND_BYTES: usize = 8 << 20;
+
+/// The results of one round.
+#[derive(Debug, Default)]
+struct Round {
+    ends: Vec<(u64, End)>,
+    reported: Vec<(SourceIndex, Loss)>,
+    /// The serial with which the next round begins.
+    next: u64,
+    error: Option<String>,
+}
+
+impl Gateway {
+    /// Runs until it is dropped.
+    pub(super) async fn write_dead_letters(&self, queue: &QueueDefinition) {
+        let mut report = StallReport::new(StallCause::DeadLetters);
+        let mut round = Round::default();
+        loop {
+            let Round { ends, reported, next, error } = round;
+            let is_stuck = error.is_some() && ends.is_empty() && reported.is_empty();
+            report.set(self, queue, error).await;
+            if is_stuck {
+                sleep(ERROR_PAUSE).await;
+            }
+
+            let wait = if is_stuck { Duration::ZERO } else { WORK_WAIT };
+            round = match self.ask_own(queue, QueueCall::Bury { ends, reported, from: next, wait }).await {
+                Ok(Reply::Bury(burials)) => Box::pin(self.bury(queue, burials)).await,
+                _ => Round::default(),
+            };
+        }
+    }
+
+    async fn bury(&self, queue: &QueueDefinition, Burials { letters, losses, sources }: Burials) -> Round {
+        let Some(name) = queue.settings.dead_letter_topic.as_ref().filter(|_| letters.len() + losses.len() > 0) else {
+            let ends = letters.iter().map(|letter| (letter.serial, End::Dead)).collect();
+            let reported = losses.into_iter().map(|report| (report.source, report.loss)).collect();
+            return Round { ends, reported, ..Round::default() };
+        };
+
+        let mut round = Round::default();
+        let (topic, mut reader) = match (self.dead_letter_topic(queue, name), Reader::new(self, queue, &sources)) {
+            (Ok(topic), Ok(reader)) => (topic, reader),
+            (Err(error), _) | (_, Err(error)) => {
+                return Round { error: Some(format!("dead letters cannot be written: {error}")), ..round };
+            }
+        };
+
+        let mut copies = Vec::new();
+        let mut bytes = 0;
+        for letter in letters {
+            match reader.get(letter.address).await {
+                Ok(Ok(record)) => {
+                    bytes += record.record.get().content_bytes();
+                    copies.push((letter.serial, self.copy(queue, &topic, &letter, &record)));
+                }
+                Ok(Err(end)) => round.ends.push((letter.serial, end)),
+                Err(error) => round.error = Some(format!("a dying record cannot be read: {error}")),
+            }
+            round.next = letter.serial + 1;
+            if bytes >= ROUND_BYTES || round.error.is_some() {
+                break;
+            }
+        }
+        let reports = Vec::from_iter(losses.iter().map(|report| self.report_loss(queue, &topic, report)));
+
+        let mut written = async |pending: Result<PendingProduce, ProduceError>| {
+            let result = async { pending?.wait(WRITE_TIMEOUT).await }.await;
+            result
+                .map_err(|error| round.error = Some(format!("a dead letter is not written to '{name}': {error}")))
+                .is_ok()
+        };
+        for (serial, pending) in copies {
+            if written(pending).await {
+                round.ends.push((serial, End::Dead));
+            }
+        }
+        for (report, pending) in losses.into_iter().zip(reports) {
+            if written(pending).await {
+                round.reported.push((report.source, report.loss));
+            }
+        }
+        round
+    }
+
+    /// The node writes the copies, so that their keys stay the same. It does so only with the rights of the queue.
+    fn dead_letter_topic(&self, queue: &QueueDefinition, name: &TopicName) -> Result<Arc<Topic>, Error> {
+        let runner = self.acting_for(queue);
+        runner.authorize_reading(queue.settings.topics.iter().map(TopicName::as_str))?;
+        runner.authorize(Operation::Write, Resource::topic(name.as_str()))?;
+        self.broker.topic(name.as_str())
+    }
+
+    fn copy(
+        &self,
+        queue: &QueueDefinition,
+        topic: &Topic,
+        letter: &DeadLetter,
+        QueueRecord { id, partition, record }: &QueueRecord,
+    ) -> Result<PendingProduce, ProduceError> {
+        let record = record.get();
+        let message = match (letter.reason, &letter.error) {
+            (DeadReason::InvalidHeader, _) => Schedule::of(record.headers)
+                .map_or_else(|invalid| invalid.to_string(), |_| "its delay is longer than queue.hold.ms".to_owned()),
+            (DeadReason::Expired, _) => "it has expired".to_owned(),
+            (DeadReason::FilterTooExpensive, _) => "the queue's filter takes too long for it".to_owned(),
+            (_, Some(error)) => error.to_string(),
+            (DeadReason::Rejected, None) => "a worker has rejected it".to_owned(),
+            (DeadReason::Failures, None) => format!("no worker has acknowledged it in {} deliveries", letter.failures),
+        };
+        let added = [
+            (header::TOPIC, partition.topic.to_string()),
+            (header::PARTITION, partition.partition.to_string()),
+            (header::OFFSET, record.offset.to_string()),
+            (header::QUEUE, queue.name.to_string()),
+            (header::DELIVERIES, letter.failures.to_string()),
+            (header::MESSAGE, message),
+            (header::REASON, letter.reason.as_str().to_owned()),
+            (header::ID, id.clone()),
+            (header::TIMESTAMP, record.timestamp.millis().to_string()),
+        ];
+        let own = record.headers.iter().filter(|header| !header::ALL.contains(&header.name));
+        let headers = Vec::from_iter(own.chain(as_headers(&added)));
+
+        let Address { source: SourceIndex(source), offset } = letter.address;
+        let Record { key, value, encoding, .. } = record;
+        let copy = NewRecord { partition: None, key, encoding, value, headers: &headers, timestamp: None };
+        self.write_letter(queue, topic, &format!("{} {source} {offset}", letter.serial), &copy)
+    }
+
+    fn report_loss(
+        &self,
+        queue: &QueueDefinition,
+        topic: &Topic,
+        LossReport { source: SourceIndex(source), topic: lost_in, partition, loss }: &LossReport,
+    ) -> Result<PendingProduce, ProduceError> {
+        let Loss { offsets, numbers } = loss;
+        let count = numbers.end - numbers.start;
+        let message = format!(
+            "{count} unfinished records were deleted, from offset {} on and before {}",
+            offsets.start, offsets.end
+        );
+        let added = [
+            (header::TOPIC, lost_in.as_ref().map(TopicName::to_string).unwrap_or_default()),
+            (header::PARTITION, partition.to_string()),
+            (header::OFFSET, offsets.start.to_string()),
+            (header::QUEUE, queue.name.to_string()),
+            (header::MESSAGE, message.clone()),
+            (header::REASON, header::LOST.to_owned()),
+        ];
+        let headers = Vec::from_iter(as_headers(&added));
+
+        let value = Some(message.as_bytes());
+        let report = NewRecord {
+            partition: None,
+            key: None,
+            encoding: Encoding::Text,
+            value,
+            headers: &headers,
+            timestamp: None,
+        };
+        self.write_letter(queue, topic, &format!("lost {source} {} {}", numbers.start, numbers.end), &report)
+    }
+
+    /// A record at the node's limits has to fit with its further headers.
+    fn write_letter(
+        &self,
+        queue: &QueueDefinition,
+        topic: &Topic,
+        name: &str,
+        letter: &NewRecord<'_>,
+    ) -> Result<PendingProduce, ProduceError> {
+        let QueueId(id) = queue.id;
+        let identity = RequestIdentity::Key(format!("dead letter {id} {name}"));
+        let options = ProduceOptions { identity, partition: Some(PartitionIndex::new(0)), ..ProduceOptions::default() };
+        let limits = Limits {
+            key_bytes: usize::MAX,
+            headers_per_record: usize::MAX,
+            header_bytes_per_record: usize::MAX,
+            ..self.broker.config().limits.clone()
+        };
+
+        let mut produce = self.produce_within(topic, options, &limits)?;
+        produce.push(letter)?;
+        produce.submit()
+    }
+}
+
+fn as_headers<'h>(texts: &'h [(&'static str, String)]) -> impl Iterator<Item = Header<'h>> {
+    texts.iter().map(|(name, value)| Header { name, value: Some(value.as_bytes()) })
+}

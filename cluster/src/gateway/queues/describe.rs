@@ -1,0 +1,298 @@
+//! The figures of queues, and their open records.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tidegate_types::record::schedule::Schedule;
+use tidegate_types::{GroupId, Offset, TopicPartition};
+use tokio::time::{Instant, timeout_at};
+
+use super::read::{QueueRecord, Reader};
+use super::settings::within;
+use super::{key_hash, unexpected};
+use crate::admission::Permit;
+use crate::error::Error;
+use crate::forward::{LeaderWait, LogState, LogStates};
+use crate::gateway::Gateway;
+use crate::gateway::topics::violation;
+use crate::metadata::queue::{Order, QueueDefinition};
+use crate::queues::host::calls::{Call, Description, QueueCall, Reply, SourceRef, SourceRefs, Summary};
+use crate::queues::{Address, Counts, OpenRecord, PushStatus, RecordState, ShareMember, Stall, StallCause, Totals};
+
+/// How long a list waits for the coordinators, and a description for the records that it shows.
+const LOOK_TIMEOUT: Duration = Duration::from_secs(2);
+/// The records of one look, and their bytes. The first one may exceed these.
+const PEEK_RECORDS_MAX: usize = 1_000;
+const PEEK_BYTES_MAX: usize = 4 << 20;
+
+/// A queue with its figures.
+#[derive(Debug, Clone)]
+pub struct QueueOverview {
+    /// The queue.
+    pub queue: Arc<QueueDefinition>,
+    /// `None` if its coordinator has not answered.
+    pub figures: Option<QueueFigures>,
+}
+
+/// How far a queue is.
+#[derive(Debug, Clone)]
+pub struct QueueFigures {
+    /// The open records.
+    pub counts: Counts,
+    /// The offsets that it has not read yet, also those that its filter will leave out.
+    pub unread: u64,
+    /// The dead letters that are neither redriven nor discarded.
+    pub dead: u64,
+    /// The records that have ended.
+    pub totals: Totals,
+    /// The age of the oldest of the records that workers get next, by its timestamp or its due time.
+    pub oldest_ready: Option<Duration>,
+    /// The receives that wait.
+    pub waiting_workers: usize,
+    /// The number of Kafka's share consumers.
+    pub members: usize,
+    /// What has stopped.
+    pub stalls: Vec<Stall>,
+}
+
+/// A queue in detail.
+#[derive(Debug, Clone)]
+pub struct QueueDescription {
+    /// The queue.
+    pub queue: Arc<QueueDefinition>,
+    /// Its figures.
+    pub figures: QueueFigures,
+    /// The first record of each of the keys with the most records, and their number. Empty unless the caller may work.
+    pub longest_keys: Vec<(PeekedRecord, usize)>,
+    /// How its pushes fare.
+    pub push: Option<PushStatus>,
+    /// Kafka's share consumers.
+    pub members: Vec<ShareMember>,
+}
+
+/// An open record.
+#[derive(Debug, Clone)]
+pub struct PeekedRecord {
+    /// What the queue knows of it.
+    pub open: OpenRecord,
+    /// The record.
+    pub record: QueueRecord,
+}
+
+/// A dead letter that is neither redriven nor discarded.
+#[derive(Debug, Clone)]
+pub struct PeekedLetter {
+    /// Its offset in the dead-letter topic.
+    pub offset: Offset,
+    /// The record.
+    pub record: QueueRecord,
+}
+
+/// The records of a look, and their memory in the caller's share.
+#[derive(Debug)]
+pub struct Peeked<R> {
+    /// The records. Those that their log no longer has are left out.
+    pub records: Vec<R>,
+    /// Counts them.
+    pub memory: Permit,
+}
+
+impl Gateway {
+    /// The queues that the caller may describe and that `is_wanted` chooses, by name.
+    pub async fn list_queues(&self, is_wanted: impl Fn(&QueueDefinition) -> bool) -> Vec<QueueOverview> {
+        let image = self.metadata().image;
+        let queues = image.queues.values().filter(|queue| self.sees_group(&queue.name) && is_wanted(queue));
+        let queues = Vec::from_iter(queues.cloned());
+        let deadline = Instant::now() + LOOK_TIMEOUT;
+
+        let coordinators = BTreeSet::from_iter(queues.iter().filter_map(|queue| self.coordinator_of_queue(queue).ok()));
+        let calls = coordinators.iter().map(|at| timeout_at(deadline, self.broker.queues().call(at, Call::Summaries)));
+        let mut summaries = BTreeMap::new();
+        for reply in join_all(Vec::from_iter(calls)).await {
+            if let Ok(Ok(Reply::Summaries(of_one))) = reply {
+                summaries.extend(of_one.into_iter().map(|summary| (summary.id, summary)));
+            }
+        }
+
+        let logs = self.logs_of_queues(queues.iter().filter_map(|queue| summaries.get(&queue.id))).await;
+        let deadline = Instant::now() + LOOK_TIMEOUT;
+        let mut overviews = Vec::new();
+        for queue in queues {
+            let mut figures = None;
+            if let Some(summary) = summaries.remove(&queue.id) {
+                figures = Some(self.figures(&queue, summary, &logs, deadline).await);
+            }
+            overviews.push(QueueOverview { queue, figures });
+        }
+        overviews
+    }
+
+    /// Whether this node coordinates a queue.
+    pub fn coordinates(&self, queue: &QueueDefinition) -> bool {
+        self.coordinator_of_queue(queue).is_ok_and(|at| self.broker.queues().is_local(&at))
+    }
+
+    /// Describes a queue.
+    ///
+    /// # Errors
+    /// [`QueueError`](crate::QueueError), [`Error::LeaderUnavailable`].
+    pub async fn describe_queue(&self, name: &GroupId) -> Result<QueueDescription, Error> {
+        let queue = self.queue(name)?;
+        let Reply::Describe(description) = self.ask_queue(&queue, QueueCall::Describe).await? else {
+            return Err(unexpected());
+        };
+        let Description { summary, longest_keys: mut keys, push, members } = *description;
+        let deadline = Instant::now() + LOOK_TIMEOUT;
+
+        // A key with one record that has never failed keeps nothing waiting.
+        let may_work = self.may_work(&queue);
+        keys.retain(|(first, length)| may_work && (*length > 1 || first.failures > 0));
+        let mut reader = Reader::new(self, &queue, &summary.sources)?;
+        let mut longest_keys = Vec::new();
+        for (open, length) in keys {
+            if let Ok(Ok(Ok(record))) = timeout_at(deadline, reader.get(open.address)).await {
+                longest_keys.push((PeekedRecord { open, record }, length));
+            }
+        }
+
+        let logs = self.logs_of_queues([&summary].into_iter()).await;
+        let figures = self.figures(&queue, summary, &logs, deadline).await;
+        Ok(QueueDescription { queue, figures, longest_keys, push, members })
+    }
+
+    /// Looks at open records without leasing them: those in a state, those of a key, or both.
+    ///
+    /// # Errors
+    /// As [`Gateway::receive`]; [`Error::Invalid`] for a key unless the queue orders by keys.
+    pub async fn peek_queue(
+        &self,
+        name: &GroupId,
+        state: Option<RecordState>,
+        key: Option<&[u8]>,
+        most: usize,
+    ) -> Result<Peeked<PeekedRecord>, Error> {
+        let queue = self.queue_to_work(name)?;
+        within("?max_records", most, 1..=PEEK_RECORDS_MAX)?;
+        if key.is_some() && queue.settings.rules.order != Order::Key {
+            return Err(violation("?key", "needs-order", "only a queue with the order 'key' knows its keys"));
+        }
+
+        let secret = self.secret()?;
+        let topics = &queue.settings.topics;
+        let keys = key.map(|key| topics.iter().map(|topic| key_hash(secret, topic.as_str(), key)).collect());
+        let Reply::Peek { records, sources } = self.ask_queue(&queue, QueueCall::Peek { state, keys, most }).await?
+        else {
+            return Err(unexpected());
+        };
+        let wanted = records.into_iter().map(|open| (open.address, open));
+        self.read_all(&queue, &sources, wanted, |open, record| PeekedRecord { open, record }).await
+    }
+
+    /// The dead letters from an offset on that are neither redriven nor discarded.
+    ///
+    /// # Errors
+    /// As [`Gateway::choose_dead_letters`].
+    pub async fn peek_dead_letters(
+        &self,
+        name: &GroupId,
+        from: u64,
+        most: usize,
+    ) -> Result<Peeked<PeekedLetter>, Error> {
+        let queue = self.queue_to_work(name)?;
+        within("?max_records", most, 1..=PEEK_RECORDS_MAX)?;
+        let (of, log) = self.dead_letter_log(&queue).await?;
+        let Reply::Describe(description) = self.ask_queue(&queue, QueueCall::Describe).await? else {
+            return Err(unexpected());
+        };
+
+        let summary = &description.summary;
+        let known = summary.sources.iter().find(|(_, source)| source.has_dead_letters && source.of == of);
+        let (&source, _) = known.ok_or(Error::LeaderUnavailable)?;
+        let ranges = unchosen(&summary.marks[&source], &log).into_iter();
+        let offsets =
+            ranges.flat_map(|offsets| offsets.start.get().max(from)..offsets.end.get()).filter_map(Offset::new);
+
+        let sources = SourceRefs::from([(source, SourceRef { of, epoch: log.epoch, has_dead_letters: true })]);
+        let wanted = Vec::from_iter(offsets.take(most).map(|offset| (Address { source, offset }, offset)));
+        self.read_all(&queue, &sources, wanted.into_iter(), |offset, record| PeekedLetter { offset, record }).await
+    }
+
+    async fn read_all<K, R>(
+        &self,
+        queue: &QueueDefinition,
+        sources: &SourceRefs,
+        wanted: impl Iterator<Item = (Address, K)>,
+        combine: impl Fn(K, QueueRecord) -> R,
+    ) -> Result<Peeked<R>, Error> {
+        let mut reader = Reader::new(self, queue, sources)?;
+        let mut peeked = Peeked { records: Vec::new(), memory: self.in_flight().admit(0)? };
+        for (address, known) in wanted {
+            let Ok(record) = reader.get(address).await? else { continue };
+            let bytes = record.record.get().content_bytes();
+            if !peeked.records.is_empty() && peeked.memory.amount() + bytes > PEEK_BYTES_MAX {
+                break;
+            }
+            peeked.memory.grow(bytes)?;
+            peeked.records.push(combine(known, record));
+        }
+        Ok(peeked)
+    }
+
+    async fn logs_of_queues(&self, summaries: impl Iterator<Item = &Summary>) -> LogStates {
+        let sources = summaries.flat_map(|summary| summary.sources.values());
+        let names: BTreeSet<TopicPartition> = sources.map(|source| source.of.name()).collect();
+        self.broker.logs().describe(Vec::from_iter(names), LeaderWait::Brief).await
+    }
+
+    async fn figures(
+        &self,
+        queue: &QueueDefinition,
+        summary: Summary,
+        logs: &LogStates,
+        deadline: Instant,
+    ) -> QueueFigures {
+        let mut unread = 0;
+        let mut dead = 0;
+        for (index, source) in &summary.sources {
+            let Some((log, marks)) = logs.get(&source.of.name()).ok().zip(summary.marks.get(index)) else { continue };
+            let within_log =
+                |offsets: &Range<Offset>| offsets.end.min(log.records_end).since(offsets.start.max(log.log_start));
+            unread +=
+                marks.iter().filter(|(_, is_unread)| *is_unread).map(|(offsets, _)| within_log(offsets)).sum::<u64>();
+            if source.has_dead_letters && queue.settings.dead_letter_topic.as_ref() == Some(&source.of.topic) {
+                dead += unchosen(marks, log).iter().map(within_log).sum::<u64>();
+            }
+        }
+
+        let oldest_ready = timeout_at(deadline, self.oldest(queue, &summary)).await.ok().flatten();
+        let Summary { counts, totals, mut stalls, waiting_workers, members, .. } = summary;
+        let missing = queue.settings.topics.iter().filter(|topic| self.broker.topic(topic.as_str()).is_err());
+        stalls.extend(
+            missing.map(|name| Stall { cause: StallCause::Scan, detail: format!("there is no topic '{name}'") }),
+        );
+        QueueFigures { counts, unread, dead, totals, oldest_ready, waiting_workers, members, stalls }
+    }
+
+    async fn oldest(&self, queue: &QueueDefinition, summary: &Summary) -> Option<Duration> {
+        let mut reader = Reader::new(self, queue, &summary.sources).ok()?;
+        let mut oldest = None;
+        for address in &summary.next_ready {
+            let Ok(Ok(QueueRecord { record, .. })) = reader.get(*address).await else { continue };
+            let record = record.get();
+            let due = Schedule::of(record.headers).ok().and_then(|schedule| schedule.deliver_at);
+            let age_ms = self.now().millis().saturating_sub(due.unwrap_or(record.timestamp).millis());
+            oldest = oldest.max(Some(Duration::from_millis(u64::try_from(age_ms).unwrap_or(0))));
+        }
+        oldest
+    }
+}
+
+/// The ranges of a dead-letter topic that have no mark.
+fn unchosen(marks: &[(Range<Offset>, bool)], log: &LogState) -> Vec<Range<Offset>> {
+    let starts = [Offset::ZERO].into_iter().chain(marks.iter().map(|(offsets, _)| offsets.end));
+    let ends = marks.iter().map(|(offsets, _)| offsets.start).chain([Offset::MAX]);
+    starts.zip(ends).map(|(start, end)| start.max(log.log_start)..end.min(log.records_end)).collect()
+}

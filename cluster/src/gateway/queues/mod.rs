@@ -1,0 +1,111 @@
+//! Queues (`docs/decisions/queues.md`). Their coordinators handle offsets, and the gateway reads the records.
+//!
+//! | file | subject |
+//! |---|---|
+//! | `settings`, `admin` | checking settings; creating, changing and deleting a queue |
+//! | `work`, `receipt` | receiving and settling records |
+//! | `describe`, `positions` | figures and open records; seeking, redriving and discarding |
+//! | `share` | Kafka's share consumers |
+//! | `duties`, `scanner`, `dead_letters` | the tasks on the node of the coordinator |
+//! | `read` | the records at the addresses of a reply |
+
+pub(super) mod admin;
+mod dead_letters;
+pub(super) mod describe;
+pub(super) mod duties;
+pub(super) mod positions;
+pub(super) mod read;
+mod receipt;
+mod scanner;
+pub(super) mod settings;
+pub(super) mod share;
+pub(super) mod work;
+
+use std::num::NonZeroU64;
+use std::sync::Arc;
+
+use tidegate_types::{GroupId, TopicName};
+
+use super::Gateway;
+use crate::error::{Error, QueueError};
+use crate::forward::PartitionRef;
+use crate::metadata::image::ClusterSecret;
+use crate::metadata::queue::QueueDefinition;
+use crate::queues::host::QueueCoordinator;
+use crate::queues::host::calls::{Call, QueueCall, Reply};
+use crate::security::{Operation, Resource};
+
+/// The bit that each derived hash has, so that none is 0.
+const HASH_KIND: i64 = 1 << 62;
+
+impl Gateway {
+    /// Finds a queue.
+    ///
+    /// # Errors
+    /// [`Error::Access`] unless the caller may describe it; only then [`QueueError::NotFound`].
+    pub fn queue(&self, name: &GroupId) -> Result<Arc<QueueDefinition>, Error> {
+        self.queue_for(Operation::Describe, name)
+    }
+
+    fn queue_for(&self, operation: Operation, name: &GroupId) -> Result<Arc<QueueDefinition>, Error> {
+        self.authorize(operation, Resource::group(name.as_str()))?;
+        let found = self.broker.fetch_context().metadata.borrow().image.queues.get(name).cloned();
+        Ok(found.ok_or_else(|| QueueError::NotFound(name.clone()))?)
+    }
+
+    /// Finds a queue whose records the caller may get.
+    ///
+    /// # Errors
+    /// [`Error::Access`] without `read` on the queue and on each of its topics; [`QueueError::NotFound`].
+    pub fn queue_to_work(&self, name: &GroupId) -> Result<Arc<QueueDefinition>, Error> {
+        let queue = self.queue_for(Operation::Read, name)?;
+        self.authorize_member(name, queue.settings.topics.iter().map(TopicName::as_str))?;
+        Ok(queue)
+    }
+
+    /// Whether [`Gateway::queue_to_work`] succeeds. A missing right is not noted for the audit.
+    fn may_work(&self, queue: &QueueDefinition) -> bool {
+        let topics = queue.settings.topics.iter().map(|topic| Resource::topic(topic.as_str()));
+        topics.chain([Resource::group(queue.name.as_str())]).all(|resource| self.may(Operation::Read, resource))
+    }
+
+    /// # Errors
+    /// [`QueueError::NameOfQueue`].
+    pub(super) fn check_is_no_queue(&self, group: &GroupId) -> Result<(), Error> {
+        let is_queue = self.broker.fetch_context().metadata.borrow().image.queues.contains_key(group);
+        if is_queue { Err(QueueError::NameOfQueue(group.clone()).into()) } else { Ok(()) }
+    }
+
+    fn coordinator_of_queue(&self, queue: &QueueDefinition) -> Result<PartitionRef, Error> {
+        let metadata = self.broker.fetch_context().metadata.borrow();
+        QueueCoordinator::partition_of(&metadata.image, queue).ok_or(Error::LeaderUnavailable)
+    }
+
+    /// Calls the coordinator of a queue, on any node.
+    async fn ask_queue(&self, queue: &QueueDefinition, call: QueueCall) -> Result<Reply, Error> {
+        let call = Call::Queue { id: queue.id, call: Box::new(call) };
+        match self.broker.queues().call(&self.coordinator_of_queue(queue)?, call).await {
+            // Whether a queue exists is decided by the caller's metadata.
+            Err(Error::Queue(QueueError::Unknown)) => {
+                let exists = self.metadata().image.queues.get(&queue.name).is_some_and(|now| now.id == queue.id);
+                Err(if exists { Error::LeaderUnavailable } else { QueueError::NotFound(queue.name.clone()).into() })
+            }
+            result => result,
+        }
+    }
+
+    fn secret(&self) -> Result<ClusterSecret, Error> {
+        self.broker.fetch_context().metadata.borrow().image.secret.ok_or(Error::LeaderUnavailable)
+    }
+}
+
+/// The hash by which a queue orders the records of a key. States contain it, so it never changes.
+fn key_hash(secret: ClusterSecret, topic: &str, key: &[u8]) -> NonZeroU64 {
+    let hash = secret.derive_id(HASH_KIND, &[b"queue key", topic.as_bytes(), key]);
+    NonZeroU64::new(hash.cast_unsigned()).unwrap_or(NonZeroU64::MIN)
+}
+
+/// The error for a reply that does not belong to its call.
+fn unexpected() -> Error {
+    Error::Internal("the coordinator of a queue has given the reply of another call".to_owned())
+}

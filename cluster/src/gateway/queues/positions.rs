@@ -1,0 +1,238 @@
+//! Where a queue is in its topics: seeking, and choosing what becomes of dead letters.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use tidegate_types::{GroupId, Offset, PartitionIndex, TopicName, TopicPartition};
+
+use super::settings::{QueueStart, within};
+use super::unexpected;
+use crate::error::{Error, QueueError, RangeReason};
+use crate::forward::{LeaderWait, LogState, PartitionRef};
+use crate::gateway::Gateway;
+use crate::gateway::topics::restore::check_restored;
+use crate::gateway::topics::violation;
+use crate::metadata::image::Topic;
+use crate::metadata::queue::{QueueDefinition, Start};
+use crate::queues::DeadLetterChoice;
+use crate::queues::host::calls::{Position, QueueCall, Reply};
+use crate::subscription::{OffsetReset, ReadBound, StartPosition, resolve};
+
+/// The ranges of unfinished offsets of a queue, besides one for each partition.
+const RANGES_MAX: usize = 10_000;
+
+/// Where a queue is in a partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct QueuePosition {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// All records from here on are unread.
+    pub next_offset: Offset,
+    /// The earlier offsets that are not finished, ascending. In the dead-letter topic: those that are neither discarded
+    /// nor redriven and finished.
+    pub open: Vec<Range<Offset>>,
+}
+
+/// Where a queue goes on.
+#[derive(Debug, Clone)]
+pub enum SeekTarget {
+    /// In all partitions of all its topics, or of one.
+    Start(QueueStart, Option<TopicName>),
+    /// In these partitions. In the dead-letter topic, the finished offsets are discarded.
+    Positions(Vec<QueuePosition>),
+}
+
+/// Some dead letters, by their offsets in the dead-letter topic.
+#[derive(Debug, Clone)]
+pub enum DeadLetters {
+    /// All before this offset; with `None`, all that are there.
+    Before(Option<u64>),
+    /// These.
+    At(Vec<u64>),
+}
+
+impl Gateway {
+    /// The positions of a queue. With more than 10,000 ranges, they include the narrowest runs of finished offsets.
+    ///
+    /// # Errors
+    /// [`QueueError::NotFound`], [`Error::LeaderUnavailable`].
+    pub async fn queue_positions(&self, name: &GroupId) -> Result<Vec<QueuePosition>, Error> {
+        let queue = self.queue(name)?;
+        let Reply::Unfinished(all) = self.ask_queue(&queue, QueueCall::Unfinished { most: RANGES_MAX }).await? else {
+            return Err(unexpected());
+        };
+
+        let settings = &queue.settings;
+        let is_shown = |topic: &TopicName| {
+            let is_current = settings.topics.contains(topic) || settings.dead_letter_topic.as_ref() == Some(topic);
+            is_current && self.sees_topic(topic.as_str())
+        };
+        let shown = all.into_iter().filter(|position| is_shown(&position.of.topic));
+        Ok(shown
+            .map(|it| QueuePosition { partition: it.of.name(), next_offset: it.next.offset, open: it.open })
+            .collect())
+    }
+
+    /// Makes a queue forget its open records in some partitions, also leased ones, and read from other offsets on.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`], [`Error::OffsetOutOfRange`] beyond the end of a log, [`QueueError::NotFound`], and the
+    /// errors of a write.
+    pub async fn seek_queue(&self, name: &GroupId, target: SeekTarget) -> Result<(), Error> {
+        let queue = self.queue_to_work(name)?;
+        let mut positions = Vec::new();
+        let mut discarded = Vec::new();
+        match target {
+            SeekTarget::Start(from, Some(topic)) => {
+                positions = self.positions_at(&*self.topic_read_by(&queue, &topic)?, from).await?;
+            }
+            SeekTarget::Start(from, None) => {
+                for topic in queue.settings.topics.iter().filter_map(|name| self.broker.topic(name.as_str()).ok()) {
+                    positions.extend(self.positions_at(&topic, from).await?);
+                }
+            }
+            SeekTarget::Positions(mut wanted) => {
+                wanted.iter().try_for_each(check_ranges)?;
+                within("/positions", wanted.iter().map(|it| it.open.len().saturating_sub(1)).sum(), 0..=RANGES_MAX)?;
+                let is_letter =
+                    |it: &mut QueuePosition| queue.settings.dead_letter_topic.as_ref() == Some(&it.partition.topic);
+                discarded = wanted.extract_if(.., is_letter).flat_map(|position| finished(&position)).collect();
+                positions = self.checked_positions(&queue, wanted).await?;
+            }
+        }
+
+        if !discarded.is_empty() {
+            let (of, log) = self.dead_letter_log(&queue).await?;
+            discarded.iter().try_for_each(|offsets| check_end(offsets.end.get(), &log).map(drop))?;
+            self.ask_queue(
+                &queue,
+                QueueCall::Choose { of, log, offsets: discarded, choice: DeadLetterChoice::Discard },
+            )
+            .await?;
+        }
+        self.ask_queue(&queue, QueueCall::Seek { positions }).await.map(drop)
+    }
+
+    /// Redrives or discards dead letters, and returns how many have had no choice before. The first choice stays.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`], [`Error::OffsetOutOfRange`], [`Error::TopicNotFound`], [`QueueError`], and the errors of a
+    /// write.
+    pub async fn choose_dead_letters(
+        &self,
+        name: &GroupId,
+        letters: &DeadLetters,
+        choice: DeadLetterChoice,
+    ) -> Result<u64, Error> {
+        let queue = self.queue_to_work(name)?;
+        let (of, log) = self.dead_letter_log(&queue).await?;
+        let offsets = match letters {
+            DeadLetters::Before(end) => {
+                Vec::from_iter([Offset::ZERO..check_end(end.unwrap_or(log.last_stable.get()), &log)?])
+            }
+            DeadLetters::At(offsets) => {
+                within("/offsets", offsets.len(), 1..=RANGES_MAX)?;
+                let single =
+                    |offset: &u64| check_end(offset.saturating_add(1), &log).map(|end| end.saturating_sub(1)..end);
+                offsets.iter().map(single).collect::<Result<_, _>>()?
+            }
+        };
+        match self.ask_queue(&queue, QueueCall::Choose { of, log, offsets, choice }).await? {
+            Reply::Choose(count) => Ok(count),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// The partition with the dead letters of a queue, which the caller may read.
+    pub(super) async fn dead_letter_log(&self, queue: &QueueDefinition) -> Result<(PartitionRef, LogState), Error> {
+        let missing = || QueueError::Refused("the queue has no dead-letter topic".to_owned());
+        let name = queue.settings.dead_letter_topic.as_ref().ok_or_else(missing)?;
+        self.authorize_reading([name.as_str()])?;
+
+        let topic = self.topic(name.as_str())?;
+        check_restored(&topic)?;
+        let of = PartitionRef::new(&topic, PartitionIndex::new(0));
+        let log = self.broker.logs().describe(vec![of.name()], LeaderWait::Full).await.get(&of.name())?.clone();
+        Ok((of, log))
+    }
+
+    /// Where `from` is in each partition of a topic.
+    pub(super) async fn find_starts(&self, topic: &Topic, from: QueueStart) -> Result<Vec<Start>, Error> {
+        check_restored(topic)?;
+        let position = match from {
+            QueueStart::Earliest => StartPosition::Earliest,
+            QueueStart::Latest => StartPosition::Latest,
+            QueueStart::Timestamp(millis) => StartPosition::Timestamp(millis),
+        };
+
+        let mut starts = Vec::new();
+        for log in self.broker.logs().open(&Vec::from_iter(topic.partition_names())).await {
+            let log = log?;
+            let epoch = log.epoch();
+            let offset = resolve(&log, position, OffsetReset::Error, ReadBound::LastStable, self.now()).await?;
+            starts.push(Start { offset, epoch });
+        }
+        Ok(starts)
+    }
+
+    async fn positions_at(&self, topic: &Topic, from: QueueStart) -> Result<Vec<Position>, Error> {
+        let starts = (0..).map(PartitionIndex::new).zip(self.find_starts(topic, from).await?);
+        Ok(starts
+            .map(|(index, next)| Position { of: PartitionRef::new(topic, index), next, open: Vec::new() })
+            .collect())
+    }
+
+    /// Offsets that are deleted already are left out, or the queue would count them as lost.
+    async fn checked_positions(
+        &self,
+        queue: &QueueDefinition,
+        wanted: Vec<QueuePosition>,
+    ) -> Result<Vec<Position>, Error> {
+        let topics = wanted.iter().map(|position| self.topic_read_by(queue, &position.partition.topic));
+        let topics = topics.collect::<Result<Vec<_>, _>>()?;
+        let names = wanted.iter().map(|position| position.partition.clone()).collect();
+        let logs = self.broker.logs().describe(names, LeaderWait::Full).await;
+
+        let checked = |(QueuePosition { partition, next_offset, open }, topic): (QueuePosition, Arc<Topic>)| {
+            let log = logs.get(&partition)?;
+            let next = Start { offset: check_end(next_offset.get(), log)?.max(log.log_start), epoch: log.epoch };
+            let open = open.into_iter().map(|offsets| offsets.start.max(log.log_start)..offsets.end).collect();
+            Ok(Position { of: PartitionRef::new(&topic, partition.partition), next, open })
+        };
+        wanted.into_iter().zip(topics).map(checked).collect()
+    }
+
+    fn topic_read_by(&self, queue: &QueueDefinition, name: &TopicName) -> Result<Arc<Topic>, Error> {
+        if !queue.settings.topics.contains(name) {
+            return Err(violation("/topic", "not-read", format!("the queue does not read the topic '{name}'")));
+        }
+        let topic = self.topic(name.as_str())?;
+        check_restored(&topic).map(|()| topic)
+    }
+}
+
+/// An offset up to which the log has acknowledged records.
+fn check_end(requested: u64, log: &LogState) -> Result<Offset, Error> {
+    let latest = log.high_watermark;
+    let beyond = || Error::OffsetOutOfRange { requested, earliest: log.log_start, latest, reason: RangeReason::Future };
+    match Offset::new(requested).filter(|offset| *offset <= latest) {
+        Some(offset) => Ok(offset),
+        None => Err(log.known_end().map_or(Error::LeaderUnavailable, |_| beyond())),
+    }
+}
+
+fn check_ranges(position: &QueuePosition) -> Result<(), Error> {
+    let bounds = position.open.iter().flat_map(|offsets| [offsets.start, offsets.end]);
+    if bounds.chain([position.next_offset]).is_sorted() {
+        return Ok(());
+    }
+    let detail = format!("the open ranges of {} must be ascending, and end before next_offset", position.partition);
+    Err(violation("/positions", "not-ascending", detail))
+}
+
+/// The ranges between the open ones.
+fn finished(position: &QueuePosition) -> Vec<Range<Offset>> {
+    let starts = [Offset::ZERO].into_iter().chain(position.open.iter().map(|offsets| offsets.end));
+    let ends = position.open.iter().map(|offsets| offsets.start).chain([position.next_offset]);
+    starts.zip(ends).map(|(start, end)| start..end).filter(|offsets| !offsets.is_empty()).collect()
+}

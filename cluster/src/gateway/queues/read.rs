@@ -1,0 +1,222 @@
+//! Reads the records at the addresses that a coordinator names.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tidegate_types::record::schedule::decimal;
+use tidegate_types::{ErrorCode, Offset, OwnedRecord, PartitionIndex, Record, Timestamp, TopicName, TopicPartition};
+
+use super::HASH_KIND;
+use crate::cursor::LogPosition;
+use crate::error::Error;
+use crate::forward::{Log, PartitionRef};
+use crate::gateway::topics::restore::check_restored;
+use crate::gateway::{Gateway, Work};
+use crate::metadata::image::{ClusterSecret, Topic};
+use crate::metadata::queue::QueueDefinition;
+use crate::queues::host::calls::{SourceRef, SourceRefs};
+use crate::queues::{Address, Chunk, End, SourceIndex};
+use crate::subscription::LogHandle;
+
+/// The bytes of one read for a worker. Its next records, and those of other workers, are likely among them.
+const READ_BYTES: usize = 128 << 10;
+
+/// The headers of a dead letter. The first six are Kafka's (KIP-1191).
+pub(super) mod header {
+    pub(crate) const TOPIC: &str = "__dlq.errors.topic";
+    pub(crate) const PARTITION: &str = "__dlq.errors.partition";
+    pub(crate) const OFFSET: &str = "__dlq.errors.offset";
+    pub(crate) const QUEUE: &str = "__dlq.errors.group";
+    pub(crate) const DELIVERIES: &str = "__dlq.errors.delivery.count";
+    pub(crate) const MESSAGE: &str = "__dlq.errors.message";
+    pub(crate) const REASON: &str = "tg-reason";
+    pub(crate) const ID: &str = "tg-id";
+    pub(crate) const TIMESTAMP: &str = "tg-timestamp";
+    pub(crate) const ALL: [&str; 9] = [TOPIC, PARTITION, OFFSET, QUEUE, DELIVERIES, MESSAGE, REASON, ID, TIMESTAMP];
+
+    /// The [`REASON`] of a dead letter that has no record, and reports lost ones.
+    pub(crate) const LOST: &str = "lost";
+}
+
+/// A record of a queue. A dead letter appears as its original, with the headers that it has got.
+#[derive(Debug, Clone)]
+pub struct QueueRecord {
+    /// The same in each delivery, also after a redrive. It has only letters, digits and `-`.
+    pub id: String,
+    /// Its partition.
+    pub partition: TopicPartition,
+    /// The record. Its encoding is that of its topic if it has none of its own.
+    pub record: OwnedRecord,
+}
+
+/// The last value of a header.
+pub(super) fn header_of<'r>(record: &Record<'r>, name: &str) -> Option<&'r [u8]> {
+    record.headers.iter().filter(|header| header.name == name).last()?.value
+}
+
+pub(super) fn text_header<'r>(record: &Record<'r>, name: &str) -> Option<&'r str> {
+    std::str::from_utf8(header_of(record, name)?).ok()
+}
+
+/// Reads records of one queue. It checks no rights.
+pub(super) struct Reader<'r> {
+    gateway: &'r Gateway,
+    queue: &'r QueueDefinition,
+    sources: &'r SourceRefs,
+    secret: ClusterSecret,
+    open: BTreeMap<SourceIndex, OpenSource>,
+}
+
+struct OpenSource {
+    topic: Arc<Topic>,
+    log: LogHandle,
+    /// The offsets that the queue may have, and the log still has.
+    kept: std::ops::Range<Offset>,
+    chunk: Option<Arc<Chunk>>,
+}
+
+impl<'r> Reader<'r> {
+    pub(super) fn new(
+        gateway: &'r Gateway,
+        queue: &'r QueueDefinition,
+        sources: &'r SourceRefs,
+    ) -> Result<Self, Error> {
+        Ok(Self { gateway, queue, sources, secret: gateway.secret()?, open: BTreeMap::new() })
+    }
+
+    /// The record at an address, or what has become of it.
+    ///
+    /// # Errors
+    /// The log cannot be read now, or is damaged.
+    pub(super) async fn get(&mut self, Address { source, offset }: Address) -> Result<Result<QueueRecord, End>, Error> {
+        let named = self.sources.get(&source).ok_or(Error::LeaderUnavailable)?;
+        if !self.open.get(&source).is_some_and(|open| offset < open.kept.end) {
+            let opened = Box::pin(self.gateway.open_source(named, offset)).await?;
+            self.open.insert(source, opened);
+        }
+        let Some(open) = self.open.get_mut(&source).filter(|open| open.kept.contains(&offset)) else {
+            return Ok(Err(End::Lost));
+        };
+
+        if !open.chunk.as_ref().is_some_and(|chunk| chunk.offsets.contains(&offset)) {
+            open.chunk = Box::pin(self.gateway.chunk_at(&open.log, offset, READ_BYTES)).await?;
+        }
+        let Some(chunk) = &open.chunk else { return Ok(Err(End::Lost)) };
+        let Some(record) = chunk.records_from(offset).next().filter(|record| record.offset == offset) else {
+            return Ok(Err(End::Compacted));
+        };
+
+        open.log.count_read(1, record.content_bytes() as u64);
+        let record = Record { encoding: record.encoding.or(open.topic.config.value_encoding), ..record };
+        let original = named.has_dead_letters.then(|| original_of(&record)).flatten();
+        Ok(Ok(original.unwrap_or_else(|| plain(self.secret, self.queue, &open.topic, named.of.partition, &record))))
+    }
+}
+
+/// Another record can take an offset after a log has lost its end, so the id has the timestamp too.
+fn plain(
+    secret: ClusterSecret,
+    queue: &QueueDefinition,
+    topic: &Topic,
+    partition: PartitionIndex,
+    record: &Record<'_>,
+) -> QueueRecord {
+    let topic_id = topic.public_id().get();
+    let timestamp = record.timestamp.millis().to_be_bytes();
+    let hash = secret.derive_id(HASH_KIND, &[queue.name.as_str().as_bytes(), topic_id.as_bytes(), &timestamp]);
+    QueueRecord {
+        id: format!("{hash:016x}-{partition}-{}", record.offset),
+        partition: TopicPartition { topic: topic.name.clone(), partition },
+        record: record.into(),
+    }
+}
+
+/// `None` unless a queue has written the dead letter as the copy of a record.
+fn original_of(letter: &Record<'_>) -> Option<QueueRecord> {
+    let is_id = |id: &&str| id.len() <= 64 && id.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    let id = text_header(letter, header::ID).filter(is_id)?.to_owned();
+    let topic = TopicName::new(text_header(letter, header::TOPIC)?).ok()?;
+    let partition = PartitionIndex::new(decimal(header_of(letter, header::PARTITION))?);
+    let offset = Offset::new(decimal(header_of(letter, header::OFFSET))?)?;
+    let timestamp = text_header(letter, header::TIMESTAMP)?.parse().map(Timestamp::from_millis).ok()?;
+
+    let record = OwnedRecord::from(&Record { offset, timestamp, ..*letter });
+    Some(QueueRecord { id, partition: TopicPartition { topic, partition }, record })
+}
+
+impl Gateway {
+    /// Opens the log of a source in which the queue has read `offset`.
+    async fn open_source(&self, source: &SourceRef, offset: Offset) -> Result<OpenSource, Error> {
+        let topic = self.topic_of(&source.of)?;
+        let has_it = |log: &LogHandle| kept_offsets(log, source).is_ok_and(|kept| offset < kept.end);
+        let log = match self.broker.chunks().log(&source.of).filter(has_it) {
+            Some(log) => log,
+            None => {
+                let opened = self.broker.logs().open(&[source.of.name()]).await.pop();
+                let opened = opened.unwrap_or(Err(Error::LeaderUnavailable))?;
+                // Only the log of another node takes a call to open.
+                let is_routed = matches!(opened, Log::Routed(_));
+                let log = LogHandle::new(&topic, opened, None, Arc::clone(self.broker.fetch_context()));
+                if is_routed {
+                    self.broker.chunks().keep_log(&source.of, &log);
+                }
+                log
+            }
+        };
+
+        // A new leader may not know yet that the record is acknowledged. It is lost only if a later epoch has taken
+        // its offset.
+        let kept = kept_offsets(&log, source)?;
+        if offset >= kept.end && end_since(&log, source, offset.next())?.is_none() {
+            return Err(Error::LeaderUnavailable);
+        }
+        Ok(OpenSource { topic, log, kept, chunk: None })
+    }
+
+    /// The topic of a source. If this node's metadata lacks it, the coordinator's metadata decides.
+    pub(super) fn topic_of(&self, of: &PartitionRef) -> Result<Arc<Topic>, Error> {
+        let topic = self.broker.topic(of.topic.as_str()).ok().filter(|topic| topic.id == of.id);
+        let topic = topic.filter(|topic| topic.partition(of.partition).is_some()).ok_or(Error::LeaderUnavailable)?;
+        check_restored(&topic).map(|()| topic)
+    }
+
+    /// The records from a readable offset on; `None` if it is deleted.
+    pub(super) async fn chunk_at(
+        &self,
+        log: &LogHandle,
+        offset: Offset,
+        max_bytes: usize,
+    ) -> Result<Option<Arc<Chunk>>, Error> {
+        if let known @ Some(_) = self.broker.chunks().get(log.version(), offset) {
+            return Ok(known);
+        }
+        let Some((batches, next)) = log.read(offset, max_bytes).await? else { return Ok(None) };
+        if next <= offset {
+            return Err(Error::LeaderUnavailable);
+        }
+
+        let work = Work::on_batches(&batches);
+        let chunk = self.compute(work, move || Chunk::unpack(&batches, offset..next, max_bytes)).await?;
+        let chunk = Arc::new(chunk.map_err(|error| Error::OnLeader {
+            code: ErrorCode::CorruptLog,
+            detail: format!("{}: the batch at offset {offset} cannot be read: {error}", log.id()),
+        })?);
+        self.broker.chunks().insert(log.version(), &chunk);
+        Ok(Some(chunk))
+    }
+}
+
+/// The readable offsets that have the same records as in the epoch in which the queue has seen the log.
+fn kept_offsets(log: &LogHandle, source: &SourceRef) -> Result<std::ops::Range<Offset>, Error> {
+    let readable = log.readable()?;
+    Ok(readable.start..end_since(log, source, readable.end)?.unwrap_or(readable.end))
+}
+
+/// The first offset below `reached` that the log has lost since the queue has seen it.
+pub(super) fn end_since(log: &LogHandle, source: &SourceRef, reached: Offset) -> Result<Option<Offset>, Error> {
+    let now = log.position(reached);
+    let end = log.resume_at(LogPosition { epoch: source.epoch, ..now });
+    // A node that is alone calls an epoch that it does not know invalid.
+    let end = end.map_err(|_| Error::LeaderUnavailable)?;
+    Ok(Some(end).filter(|end| *end < reached && now.epoch > source.epoch))
+}

@@ -1,0 +1,354 @@
+//! Reads the topics of a queue, and tells its coordinator which records they have.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use tidegate_types::record::schedule::Schedule;
+use tidegate_types::{LeaderEpoch, Offset, Record, Timestamp};
+use tokio::time::{Instant, timeout};
+
+use super::duties::{ERROR_PAUSE, StallReport, WORK_WAIT};
+use super::key_hash;
+use super::read::{end_since, header, text_header};
+use crate::admission::Permit;
+use crate::error::Error;
+use crate::expression::Expression;
+use crate::forward::LeaderWait;
+use crate::gateway::{Gateway, Work};
+use crate::metadata::image::{ClusterSecret, Topic};
+use crate::metadata::queue::{Order, QueueDefinition, Start};
+use crate::pools::Pool;
+use crate::queues::host::calls::{Findings, PlannedSource, QueueCall, Reply, ScanPlan};
+use crate::queues::{Chunk, DeadReason, Priority, Scan, ScannedRecord, SourceIndex, StallCause};
+use crate::subscription::{LogChanges, LogHandle};
+
+/// What one round reads, in all sources together.
+const ROUND_BYTES: usize = 4 << 20;
+const ROUND_RECORDS: usize = 20_000;
+const ROUND_SOURCES: usize = 64;
+/// After this time, a filter ends its round.
+const FILTER_TIME: Duration = Duration::from_millis(100);
+/// How long one source may delay the others.
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
+/// The producer's node has checked a delay by its own clock, which may be ahead by this.
+const CLOCK_SKEW_MS: i64 = 60_000;
+
+struct Scanner<'s> {
+    node: &'s Gateway,
+    /// The queue's owner, in whose shares of the node the work counts.
+    owner: Gateway,
+    queue: &'s QueueDefinition,
+    filter: Option<Arc<Expression>>,
+    logs: BTreeMap<SourceIndex, OpenLog>,
+    /// The lock is never contended. It lets reads share the scanner.
+    changes: Mutex<LogChanges>,
+    /// The sources that could not be read, each with its error and the time of the next attempt.
+    failed: BTreeMap<SourceIndex, (String, Instant)>,
+    /// The source that the next round reads first.
+    turn: SourceIndex,
+    /// That of the last plan.
+    generation: Option<u64>,
+    /// Counts the state of the queue.
+    held: Option<Permit>,
+    /// Whether the state may grow.
+    has_room: bool,
+}
+
+struct OpenLog {
+    log: LogHandle,
+    /// The log start that the coordinator has been told.
+    start: Offset,
+}
+
+/// Records that were read, and are not filtered yet.
+struct Read {
+    topic: Arc<Topic>,
+    planned: PlannedSource,
+    offsets: Range<Offset>,
+    epoch: LeaderEpoch,
+    chunk: Arc<Chunk>,
+}
+
+impl Gateway {
+    /// Runs until it is dropped.
+    pub(super) async fn scan_queue(&self, queue: &QueueDefinition) {
+        let owner = self.acting_for(queue);
+        let mut report = StallReport::new(StallCause::Scan);
+        let source = queue.settings.filter.clone();
+        let filter = loop {
+            let source = source.clone();
+            let compiled = owner.compute(Work::Unpacking, move || source.as_deref().map(Expression::compile)).await;
+            match compiled.map_err(|error| error.to_string()).and_then(Option::transpose) {
+                Ok(filter) => break filter.map(Arc::new),
+                Err(detail) => report.set(self, queue, Some(format!("the filter is invalid: {detail}"))).await,
+            }
+            tokio::time::sleep(WORK_WAIT).await;
+        };
+
+        let mut scanner = Scanner {
+            node: self,
+            owner,
+            queue,
+            filter,
+            logs: BTreeMap::new(),
+            changes: Mutex::default(),
+            failed: BTreeMap::new(),
+            turn: SourceIndex::default(),
+            generation: None,
+            held: None,
+            has_room: true,
+        };
+        let mut plan = None;
+        loop {
+            plan = Box::pin(scanner.round(plan)).await;
+            let failure = scanner.failed.values().next().map(|(detail, _)| detail.clone());
+            let is_short = plan.as_ref().is_some_and(|plan| !scanner.count_memory(plan));
+            let detail = is_short.then(|| "the queues of the node, or of its owner, take all their memory".to_owned());
+            report.set(self, queue, failure.or(detail)).await;
+        }
+    }
+}
+
+impl Scanner<'_> {
+    /// Reports what is new in the logs, or waits for a change. Returns the next plan; `None` asks for a new one.
+    async fn round(&mut self, plan: Option<ScanPlan>) -> Option<ScanPlan> {
+        let Some(plan) = plan else {
+            return self.report(None, Findings::default()).await;
+        };
+        if self.generation.replace(plan.generation) != Some(plan.generation) {
+            // The coordinator has ignored or lost what it was told last.
+            self.logs.values_mut().for_each(|open| open.start = Offset::ZERO);
+        }
+
+        self.open_logs(&plan).await;
+        let findings = self.look(&plan).await;
+        if !findings.is_empty() {
+            let next = self.report(Some(plan.generation), findings).await;
+            self.generation.take_if(|_| next.is_none());
+            return next;
+        }
+
+        let is_troubled = !self.failed.is_empty() || !self.has_room || self.logs.len() < plan.sources.len();
+        let wait = if is_troubled { ERROR_PAUSE } else { WORK_WAIT };
+        let paused = plan.sources.iter().filter(|source| source.wanted.is_none()).map(|source| source.index).collect();
+        let call = QueueCall::Scan { generation: Some(plan.generation), findings, paused, wait };
+        tokio::select! {
+            reply = self.node.ask_own(self.queue, call) => match reply {
+                Ok(Reply::Scan(next)) => next,
+                _ => None,
+            },
+            (index, is_closed) = std::future::poll_fn(|context| self.changes.get_mut().poll_next(context)) => {
+                self.note_change(index, is_closed);
+                Some(plan)
+            }
+        }
+    }
+
+    async fn report(&self, generation: Option<u64>, findings: Findings) -> Option<ScanPlan> {
+        let call = QueueCall::Scan { generation, findings, paused: Vec::new(), wait: Duration::ZERO };
+        match self.node.ask_own(self.queue, call).await {
+            Ok(Reply::Scan(plan)) => plan,
+            _ => None,
+        }
+    }
+
+    fn note_change(&mut self, index: usize, is_closed: bool) {
+        if let Some(index) = u32::try_from(index).ok().filter(|_| is_closed) {
+            self.logs.remove(&SourceIndex(index));
+        }
+    }
+
+    /// Counts the state in the memory of the node. Returns whether it fits.
+    fn count_memory(&mut self, plan: &ScanPlan) -> bool {
+        let pool = self.owner.pool(Pool::Queues);
+        self.held.take();
+        // A state that is too large stays in memory, so it takes what is left.
+        let left = pool.limit().saturating_sub(pool.used());
+        self.held = pool.admit(plan.memory.min(left)).ok();
+        self.has_room = self.held.is_some() && plan.memory < left;
+        self.has_room
+    }
+
+    fn fail(&mut self, planned: &PlannedSource, error: &Error) {
+        let detail = format!("the partition {} cannot be read: {error}", planned.source.of.name());
+        self.failed.insert(planned.index, (detail, Instant::now() + ERROR_PAUSE));
+        self.logs.remove(&planned.index);
+    }
+
+    /// Opens the logs that are missing or have a new version.
+    async fn open_logs(&mut self, plan: &ScanPlan) {
+        for _ in 0..plan.sources.len() {
+            let Some((index, is_closed)) = self.changes.get_mut().next_now() else { break };
+            self.note_change(index, is_closed);
+        }
+        let planned = BTreeSet::from_iter(plan.sources.iter().map(|source| source.index));
+        self.logs.retain(|index, open| planned.contains(index) && open.log.readable().is_ok());
+        self.failed.retain(|index, _| planned.contains(index));
+
+        let is_due = |index| self.failed.get(&index).is_none_or(|(_, next_attempt)| *next_attempt <= Instant::now());
+        let missing =
+            plan.sources.iter().filter(|source| !self.logs.contains_key(&source.index) && is_due(source.index));
+        let missing = Vec::from_iter(missing);
+        if missing.is_empty() {
+            return;
+        }
+
+        let broker = &self.node.broker;
+        let names = missing.iter().map(|planned| planned.source.of.name()).collect();
+        let states = broker.logs().describe(names, LeaderWait::Brief).await;
+        for planned in missing {
+            let opened = self.node.topic_of(&planned.source.of).and_then(|topic| {
+                let log = broker.logs().described(&planned.source.of.name(), &states)?;
+                Ok(LogHandle::new(&topic, log, None, Arc::clone(broker.fetch_context())))
+            });
+            match opened {
+                Ok(log) => _ = self.logs.insert(planned.index, OpenLog { log, start: Offset::ZERO }),
+                Err(error) => self.fail(planned, &error),
+            }
+        }
+
+        let mut changes = LogChanges::default();
+        self.logs.iter().for_each(|(SourceIndex(index), open)| changes.add(*index as usize, &open.log));
+        self.changes = Mutex::new(changes);
+    }
+
+    /// A source whose log has changed otherwise than by appends is read in the next round.
+    async fn look(&mut self, plan: &ScanPlan) -> Findings {
+        let mut findings = Findings::default();
+        let mut unread = Vec::new();
+        for planned in &plan.sources {
+            match self.compare(planned, &mut findings) {
+                Ok(Some(offsets)) if self.has_room => unread.push((planned, offsets)),
+                Ok(_) if self.logs.contains_key(&planned.index) => _ = self.failed.remove(&planned.index),
+                Ok(_) => {}
+                Err(error) => self.fail(planned, &error),
+            }
+        }
+
+        let first = unread.partition_point(|(planned, _)| planned.index < self.turn);
+        unread.rotate_left(first);
+        self.turn = unread.get(ROUND_SOURCES).map_or(self.turn, |(planned, _)| planned.index);
+        unread.truncate(ROUND_SOURCES);
+
+        let bytes = ROUND_BYTES / unread.len().max(2);
+        let reads = unread.iter().map(|(planned, offsets)| self.read(planned, offsets.clone(), bytes));
+        let mut all = Vec::new();
+        for ((planned, _), read) in unread.iter().zip(join_all(Vec::from_iter(reads)).await) {
+            match read {
+                Ok(read) => {
+                    self.failed.remove(&planned.index);
+                    all.extend(read);
+                }
+                Err(error) => self.fail(planned, &error),
+            }
+        }
+        findings.scans = self.judge(all).await.unwrap_or_default();
+        findings
+    }
+
+    /// Adds what has happened to a log. Returns the offsets to read, if nothing has.
+    fn compare(&mut self, planned: &PlannedSource, findings: &mut Findings) -> Result<Option<Range<Offset>>, Error> {
+        let Some(OpenLog { log, start }) = self.logs.get_mut(&planned.index) else { return Ok(None) };
+        let readable = log.readable()?;
+        if let Some(offset) = end_since(log, &planned.source, planned.known_end)? {
+            findings.truncated.push((planned.index, Start { offset, epoch: log.position(offset).epoch }));
+            return Ok(None);
+        }
+        if readable.start > *start {
+            *start = readable.start;
+            findings.starts.insert(planned.index, readable.start);
+            return Ok(None);
+        }
+        let wanted = planned.wanted.as_ref().map(|wanted| wanted.start..wanted.end.min(readable.end));
+        Ok(wanted.filter(|offsets| !offsets.is_empty()))
+    }
+
+    /// `None` if the records were deleted meanwhile.
+    async fn read(&self, planned: &PlannedSource, offsets: Range<Offset>, bytes: usize) -> Result<Option<Read>, Error> {
+        let OpenLog { log, .. } = &self.logs[&planned.index];
+        let epoch = log.position(offsets.start).epoch;
+        let topic = self.node.topic_of(&planned.source.of)?;
+
+        let chunk = timeout(READ_TIMEOUT, self.owner.chunk_at(log, offsets.start, bytes)).await;
+        let Some(chunk) = chunk.unwrap_or(Err(Error::LeaderUnavailable))? else { return Ok(None) };
+        let offsets = offsets.start..offsets.end.min(chunk.offsets.end);
+        Ok(Some(Read { topic, planned: planned.clone(), offsets, epoch, chunk }))
+    }
+
+    async fn judge(&self, reads: Vec<Read>) -> Result<Vec<Scan>, Error> {
+        let judge = Judge {
+            secret: self.node.secret()?,
+            is_ordered_by_key: self.queue.settings.rules.order == Order::Key,
+            filter: self.filter.clone(),
+            now: self.node.now(),
+            records_max: ROUND_RECORDS / reads.len().max(1),
+            filter_time: FILTER_TIME / u32::try_from(reads.len().max(1)).unwrap_or(u32::MAX),
+        };
+        let work = if judge.filter.is_some() && !reads.is_empty() { Work::Unpacking } else { Work::Bytes(0) };
+        self.owner.compute(work, move || reads.iter().map(|read| judge.scan(read)).collect()).await
+    }
+}
+
+/// Decides what a queue gets to know of each record.
+struct Judge {
+    secret: ClusterSecret,
+    is_ordered_by_key: bool,
+    filter: Option<Arc<Expression>>,
+    now: Timestamp,
+    /// The limits for one source.
+    records_max: usize,
+    filter_time: Duration,
+}
+
+impl Judge {
+    fn scan(&self, read: &Read) -> Scan {
+        let mut scan =
+            Scan { source: read.planned.index, offsets: read.offsets.clone(), epoch: read.epoch, records: Vec::new() };
+        let begun = Instant::now();
+        let records = read.chunk.records_from(read.offsets.start).take_while(|it| it.offset < read.offsets.end);
+        for (count, record) in records.enumerate() {
+            let is_late = count > 0 && self.filter.is_some() && begun.elapsed() > self.filter_time;
+            if count == self.records_max || is_late {
+                scan.offsets.end = record.offset;
+                break;
+            }
+            scan.records.extend(self.record(read, &record));
+        }
+        scan
+    }
+
+    /// `None` if the record is not for this queue.
+    fn record(&self, read: &Read, record: &Record<'_>) -> Option<ScannedRecord> {
+        let mut topic = read.topic.name.as_str();
+        let mut dies_of = None;
+        if read.planned.source.has_dead_letters {
+            topic = text_header(record, header::TOPIC).unwrap_or(topic);
+            if text_header(record, header::REASON) == Some(header::LOST) {
+                return None;
+            }
+        } else if let Some(filter) = &self.filter {
+            match filter.evaluate(read.planned.source.of.partition, record) {
+                Ok(Some(true)) => {}
+                Ok(_) => return None,
+                Err(_) => dies_of = Some(DeadReason::FilterTooExpensive),
+            }
+        }
+
+        let latest = self.now.millis().saturating_add(read.topic.config.queue_hold_ms).saturating_add(CLOCK_SKEW_MS);
+        let is_held = |schedule: &Schedule| schedule.deliver_at.is_none_or(|due| due.millis() <= latest);
+        let schedule = Schedule::of(record.headers).ok().filter(is_held);
+        let Schedule { deliver_at, expires_at, priority } = schedule.unwrap_or_default();
+        Some(ScannedRecord {
+            offset: record.offset,
+            key: record.key.filter(|_| self.is_ordered_by_key).map(|key| key_hash(self.secret, topic, key)),
+            priority: priority.and_then(Priority::new).unwrap_or(Priority::DEFAULT),
+            due: deliver_at,
+            expires: expires_at,
+            dies_of: dies_of.or(schedule.is_none().then_some(DeadReason::InvalidHeader)),
+        })
+    }
+}

@@ -1,0 +1,196 @@
+//! The settings of a queue, as requests state them, and their rules.
+
+use std::collections::BTreeSet;
+use std::fmt::Display;
+use std::hash::Hasher as _;
+use std::ops::RangeInclusive;
+
+use serde_json::{Value, json};
+use siphasher::sip::SipHasher24;
+use tidegate_types::{GroupId, TopicName};
+
+use crate::error::{Difference, Error};
+use crate::gateway::topics::violation;
+use crate::metadata::queue::{Backoff, OnExpiry, Order, Push, PushFormat, QueueRules, QueueSettings};
+
+/// The length of a lease in ms: up to 12 hours.
+pub(super) const LEASE_MS: RangeInclusive<u32> = 100..=43_200_000;
+/// The longest backoff in ms: 30 days.
+pub(super) const BACKOFF_MS_MAX: u32 = 2_592_000_000;
+const LEASE_MS_DEFAULT: u32 = 30_000;
+const TOPICS_MAX: usize = 100;
+/// The start of a queue's name that its dead-letter topic has.
+const NAME_CHARACTERS_KEPT: usize = 200;
+
+/// Where a queue begins in a topic.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum QueueStart {
+    /// At the earliest record.
+    #[default]
+    Earliest,
+    /// At the end.
+    Latest,
+    /// At the first record with at least this timestamp, in ms since 1970-01-01 UTC.
+    Timestamp(i64),
+}
+
+/// The settings that a request names. [`QueueSettings`] and [`QueueRules`] have their meanings.
+#[derive(Debug, Clone, Default)]
+#[expect(missing_docs, reason = "the settings have them")]
+pub struct QueueChange {
+    pub topics: Option<BTreeSet<TopicName>>,
+    /// Applies to the topics that are added.
+    pub from: QueueStart,
+    pub filter: Option<String>,
+    pub order: Option<Order>,
+    pub lease_ms: Option<u32>,
+    pub max_deliveries: Option<Option<u32>>,
+    pub backoff_first_ms: Option<u32>,
+    pub backoff_factor: Option<f64>,
+    pub backoff_max_ms: Option<u32>,
+    pub on_expiry: Option<OnExpiry>,
+    pub is_paused: Option<bool>,
+    pub dead_letter_topic: Option<Option<TopicName>>,
+    pub push: Option<Option<Push>>,
+}
+
+impl QueueChange {
+    /// The settings of a new queue.
+    pub(super) fn of_new(&self, name: &GroupId) -> Result<QueueSettings, Error> {
+        let rules = QueueRules::default();
+        let backoff = if matches!(self.push, Some(Some(_))) { Backoff::OF_PUSHES } else { rules.backoff };
+        self.applied_to(&QueueSettings {
+            topics: BTreeSet::new(),
+            filter: None,
+            lease_ms: LEASE_MS_DEFAULT,
+            dead_letter_topic: dead_letter_topic_of(name),
+            rules: QueueRules { backoff, ..rules },
+            push: None,
+        })
+    }
+
+    /// # Errors
+    /// [`Error::Invalid`].
+    pub(super) fn applied_to(&self, known: &QueueSettings) -> Result<QueueSettings, Error> {
+        let QueueSettings { topics, filter, lease_ms, dead_letter_topic, rules, push } = known.clone();
+        let first_ms = self.backoff_first_ms.unwrap_or(rules.backoff.first_ms);
+        let backoff = Backoff {
+            first_ms,
+            factor: self.backoff_factor.unwrap_or(rules.backoff.factor),
+            max_ms: self.backoff_max_ms.unwrap_or(rules.backoff.max_ms.max(first_ms)),
+        };
+        let settings = QueueSettings {
+            topics: self.topics.clone().unwrap_or(topics),
+            filter: self.filter.clone().or(filter),
+            lease_ms: self.lease_ms.unwrap_or(lease_ms),
+            dead_letter_topic: self.dead_letter_topic.clone().unwrap_or(dead_letter_topic),
+            rules: QueueRules {
+                order: self.order.unwrap_or(rules.order),
+                max_deliveries: self.max_deliveries.unwrap_or(rules.max_deliveries),
+                backoff,
+                on_expiry: self.on_expiry.unwrap_or(rules.on_expiry),
+                is_paused: self.is_paused.unwrap_or(rules.is_paused),
+            },
+            push: self.push.clone().unwrap_or(push),
+        };
+        check(&settings).map(|()| settings)
+    }
+}
+
+/// `<name>.dlq`. A name that no topic can have is shortened and gets a hash.
+fn dead_letter_topic_of(name: &GroupId) -> Option<TopicName> {
+    let plain = TopicName::new(&format!("{name}.dlq")).ok().filter(|topic| !topic.is_internal());
+    plain.or_else(|| {
+        let allowed = name.as_str().chars().map(|it| if it.is_ascii_alphanumeric() { it } else { '-' });
+        let mut hash = SipHasher24::new();
+        hash.write(name.as_str().as_bytes());
+        let start = String::from_iter(allowed.take(NAME_CHARACTERS_KEPT));
+        TopicName::new(&format!("{start}-{:08x}.dlq", hash.finish() >> 32)).ok()
+    })
+}
+
+/// # Errors
+/// [`Error::Invalid`].
+pub(super) fn within<T: PartialOrd + Display>(pointer: &str, value: T, range: RangeInclusive<T>) -> Result<(), Error> {
+    if range.contains(&value) {
+        return Ok(());
+    }
+    Err(violation(
+        pointer,
+        "out-of-range",
+        format!("it must be from {} to {}, not {value}", range.start(), range.end()),
+    ))
+}
+
+fn check(settings: &QueueSettings) -> Result<(), Error> {
+    let QueueSettings { topics, lease_ms, dead_letter_topic, rules, push, .. } = settings;
+    if topics.len() > TOPICS_MAX {
+        return Err(violation("/topics", "out-of-range", format!("a queue reads at most {TOPICS_MAX} topics")));
+    }
+    if let Some(internal) = topics.iter().chain(dead_letter_topic).find(|topic| topic.is_internal()) {
+        let pointer = if topics.contains(internal) { "/topics" } else { "/dead_letter_topic" };
+        return Err(violation(pointer, "reserved-name", format!("'{internal}' is an internal topic")));
+    }
+    if dead_letter_topic.as_ref().is_some_and(|topic| topics.contains(topic)) {
+        return Err(violation("/dead_letter_topic", "own-topic", "a queue cannot read its own dead letters"));
+    }
+
+    within("/lease_ms", *lease_ms, LEASE_MS)?;
+    within("/max_deliveries", rules.max_deliveries.unwrap_or(1), 1..=i32::MAX.cast_unsigned())?;
+    within("/backoff/first_ms", rules.backoff.first_ms, 0..=BACKOFF_MS_MAX)?;
+    within("/backoff/factor", rules.backoff.factor, 1.0..=100.0)?;
+    within("/backoff/max_ms", rules.backoff.max_ms, rules.backoff.first_ms..=BACKOFF_MS_MAX)?;
+
+    let Some(push) = push else { return Ok(()) };
+    within("/push/concurrency", push.concurrency, 1..=256)?;
+    within("/push/max_records", push.max_records, 1..=if push.format == PushFormat::Raw { 1 } else { 1_000 })?;
+    within("/push/timeout_ms", push.timeout_ms, 100..=900_000)
+}
+
+/// The settings that are not as they were asked for.
+pub(super) fn differences(wanted: &QueueSettings, actual: &QueueSettings) -> Vec<Difference> {
+    let pairs = fields(wanted).into_iter().zip(fields(actual)).filter(|(wanted, actual)| wanted != actual);
+    let text = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let difference = |((pointer, wanted), (_, actual)): ((&str, Value), (&str, Value))| Difference {
+        pointer: pointer.to_owned(),
+        wanted: text(wanted),
+        // A URL can contain a secret.
+        actual: if pointer == "/push" && !actual.is_null() { "another endpoint".to_owned() } else { text(actual) },
+    };
+    pairs.map(difference).collect()
+}
+
+fn fields(settings: &QueueSettings) -> [(&'static str, Value); 12] {
+    let QueueSettings { topics, filter, lease_ms, dead_letter_topic, rules, push } = settings;
+    let QueueRules { order, max_deliveries, backoff, on_expiry, is_paused } = rules;
+    [
+        ("/topics", json!(topics)),
+        ("/filter", json!(filter)),
+        ("/order", json!(order)),
+        ("/lease_ms", json!(lease_ms)),
+        ("/max_deliveries", json!(max_deliveries)),
+        ("/backoff/first_ms", json!(backoff.first_ms)),
+        ("/backoff/factor", json!(backoff.factor)),
+        ("/backoff/max_ms", json!(backoff.max_ms)),
+        ("/on_expiry", json!(on_expiry)),
+        ("/paused", json!(is_paused)),
+        ("/dead_letter_topic", json!(dead_letter_topic)),
+        ("/push", json!(push)),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each name of a queue has its own dead-letter topic, which clients may have.
+    #[test]
+    fn dead_letter_topics_have_valid_names() {
+        let long = "x".repeat(255);
+        let names = ["mail", "a b", "a/b", "ä", "__tidegate", &long];
+        let topics = BTreeSet::from_iter(names.map(|name| dead_letter_topic_of(&GroupId::new(name).unwrap()).unwrap()));
+
+        assert!(topics.contains("mail.dlq"));
+        assert_eq!(topics.iter().filter(|topic| !topic.is_internal()).count(), names.len());
+    }
+}

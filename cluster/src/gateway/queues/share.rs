@@ -1,0 +1,134 @@
+//! Kafka's share consumers. A share group is the queue of its name.
+
+use std::collections::BTreeSet;
+
+use tidegate_types::group_config::{SHARE_DELIVERIES, SHARE_LEASE};
+use tidegate_types::{GroupId, MemberId, TopicName};
+
+use super::settings::{QueueChange, QueueStart};
+use super::unexpected;
+use crate::error::Error;
+use crate::gateway::Gateway;
+use crate::metadata::queue::QueueSettings;
+use crate::queues::ShareMember;
+use crate::queues::host::calls::{Heartbeat, QueueCall, Reply};
+use crate::security::{Operation, Resource};
+
+/// A sign of life from a share consumer.
+#[derive(Debug, Clone)]
+pub struct ShareHeartbeat {
+    /// The member.
+    pub member: MemberId,
+    /// Its epoch. 0 joins, and -1 leaves.
+    pub epoch: i32,
+    /// The id that its client states.
+    pub client_id: String,
+    /// The address of its client.
+    pub client_host: String,
+    /// The topics that it asks for; `None` if they have not changed.
+    pub topics: Option<BTreeSet<TopicName>>,
+}
+
+impl Gateway {
+    /// Takes a heartbeat. Returns the member, and whether its client has to be told its assignment. The result is
+    /// `None` while the queue does not exist, because none of the topics does.
+    ///
+    /// A queue that is missing is created with the group's configs, without backoff and without a dead-letter topic. It
+    /// gets each existing topic that a member asks for.
+    ///
+    /// # Errors
+    /// [`MemberError::Unknown`](crate::MemberError::Unknown); else as [`Gateway::ensure_queue`].
+    pub async fn share_heartbeat(
+        &self,
+        name: &GroupId,
+        beat: ShareHeartbeat,
+    ) -> Result<Option<(ShareMember, bool)>, Error> {
+        let ShareHeartbeat { member, epoch, client_id, client_host, topics } = beat;
+        self.authorize(Operation::Read, Resource::group(name.as_str()))?;
+        if let Some(topics) = topics.as_ref().filter(|_| epoch >= 0) {
+            self.authorize_reading(topics.iter().map(TopicName::as_str))?;
+            self.add_share_topics(name, topics).await?;
+        }
+        let Ok(queue) = self.queue(name) else { return Ok(None) };
+
+        let session_timeout = self.metadata().image.share_config(name).times.session_timeout;
+        let beat = Heartbeat { member, epoch, client_id, client_host, topics, session_timeout };
+        let Reply::Heartbeat(membership) = self.ask_queue(&queue, QueueCall::Heartbeat(beat)).await? else {
+            return Err(unexpected());
+        };
+        // A topic may have been created since the member has asked for it. Its next heartbeat assigns it.
+        self.add_share_topics(name, &membership.member.topics).await?;
+        Ok(Some((membership.member, membership.has_news)))
+    }
+
+    /// Takes topics out of a queue. Their open records are skipped.
+    ///
+    /// # Errors
+    /// [`Error::Access`] without `delete` on the group and `read` on the topics; else as [`Gateway::alter_queue`].
+    pub async fn remove_share_topics(&self, name: &GroupId, topics: &BTreeSet<TopicName>) -> Result<(), Error> {
+        self.queue_for(Operation::Delete, name)?;
+        self.authorize_reading(topics.iter().map(TopicName::as_str))?;
+        let without =
+            |now: &QueueSettings| QueueChange { topics: Some(&now.topics - topics), ..QueueChange::default() };
+        self.change_queue(name, without).await.map(drop)
+    }
+
+    /// Gives a queue that exists the configs of its group that have just been set.
+    pub(in crate::gateway) async fn follow_group_config(&self, name: &GroupId, set: &[String]) -> Result<(), Error> {
+        let image = self.metadata().image;
+        let config = image.share_config(name);
+        let is_set = |wanted: &str| set.iter().any(|name| name == wanted) && image.queues.contains_key(name);
+        let change = QueueChange {
+            lease_ms: is_set(SHARE_LEASE).then_some(config.lease_ms),
+            max_deliveries: is_set(SHARE_DELIVERIES).then_some(Some(config.max_deliveries)),
+            ..QueueChange::default()
+        };
+        if change.lease_ms.is_some() || change.max_deliveries.is_some() {
+            Box::pin(self.change_queue(name, |_| change.clone())).await?;
+        }
+        Ok(())
+    }
+
+    /// Lets a queue read those of some topics that exist, as [`Gateway::share_heartbeat`] does.
+    ///
+    /// # Errors
+    /// As [`Gateway::ensure_queue`].
+    pub async fn add_share_topics(&self, name: &GroupId, wanted: &BTreeSet<TopicName>) -> Result<(), Error> {
+        let image = self.metadata().image;
+        let known = image.queues.get(name);
+        let is_new = |topic: &&TopicName| known.is_none_or(|queue| !queue.settings.topics.contains(*topic));
+        let existing = wanted.iter().filter(|topic| !topic.is_internal() && image.topic(topic.as_str()).is_some());
+        let added = BTreeSet::from_iter(existing.filter(is_new).cloned());
+        if added.is_empty() {
+            return Ok(());
+        }
+
+        let config = image.share_config(name);
+        let from = if config.begins_at_earliest { QueueStart::Earliest } else { QueueStart::Latest };
+        if known.is_none() {
+            let new = QueueChange {
+                topics: Some(added.clone()),
+                from,
+                lease_ms: Some(config.lease_ms),
+                max_deliveries: Some(Some(config.max_deliveries)),
+                backoff_first_ms: Some(0),
+                dead_letter_topic: Some(None),
+                ..QueueChange::default()
+            };
+            match Box::pin(self.ensure_queue(name, &new)).await {
+                // Another member was faster.
+                Err(Error::QueueDiffers { .. }) => {}
+                created => return created.map(drop),
+            }
+        }
+
+        // Whoever has set up a queue with dead letters or pushes has chosen its topics.
+        let is_plain = |settings: &QueueSettings| settings.dead_letter_topic.is_none() && settings.push.is_none();
+        if !is_plain(&self.queue_to_work(name)?.settings) {
+            self.authorize(Operation::AlterConfigs, Resource::group(name.as_str()))?;
+        }
+        let with_added =
+            |now: &QueueSettings| QueueChange { topics: Some(&now.topics | &added), from, ..QueueChange::default() };
+        Box::pin(self.change_queue(name, with_added)).await.map(drop)
+    }
+}

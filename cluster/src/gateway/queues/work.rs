@@ -1,0 +1,403 @@
+//! Receiving records, and settling them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidegate_types::{GroupId, PartitionIndex, ProducerEpoch, TopicId};
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::read::{QueueRecord, Reader};
+use super::receipt::Receipts;
+use super::settings::{BACKOFF_MS_MAX, LEASE_MS, within};
+use super::{HASH_KIND, unexpected};
+use crate::admission::Permit;
+use crate::coordinator::Recipient;
+use crate::error::{Error, QueueError};
+use crate::fetch_wait::FetchWait;
+use crate::forward::{PartitionRef, Retry};
+use crate::gateway::Gateway;
+use crate::metadata::queue::QueueDefinition;
+use crate::queues::host::calls::{Ask, Call, QueueCall, Reply, Settlement, Worked};
+use crate::queues::{Delivery, End, Outcome, Receipt, Verdict, shortened};
+
+/// The records of one receive, and the verdicts of one request.
+const RECORDS_MAX: usize = 10_000;
+const PER_KEY_MAX: usize = 100;
+/// The longest wait of one call to the coordinator.
+const CALL_WAIT: Duration = Duration::from_secs(20);
+/// The same for a call with verdicts, which a node that stops does not give up.
+const SETTLING_WAIT: Duration = Duration::from_secs(1);
+
+/// A worker's request for records.
+#[derive(Debug, Clone)]
+pub struct ReceiveRequest {
+    /// The worker's name, for operators.
+    pub worker: String,
+    /// With the same key, a repeated request gets the same records while their lease lasts.
+    pub key: Option<String>,
+    /// The most records.
+    pub max_records: usize,
+    /// The most bytes of keys, values and headers. The first record may exceed it.
+    pub max_bytes: usize,
+    /// The most records of one key.
+    pub per_key: usize,
+    /// The length of the lease; `None` for that of the queue.
+    pub lease_ms: Option<u32>,
+    /// The time to wait for a record.
+    pub max_wait: Duration,
+    /// Whether each record that has failed is delivered alone.
+    pub isolates_failures: bool,
+    /// Only records of these partitions, and redriven ones. The ids are those of [`Topic::id`](crate::Topic::id).
+    pub partitions: Option<BTreeSet<(TopicId, PartitionIndex)>>,
+}
+
+impl ReceiveRequest {
+    /// A request for one record, without a wait.
+    pub fn new(worker: impl Into<String>) -> Self {
+        Self {
+            worker: worker.into(),
+            key: None,
+            max_records: 1,
+            max_bytes: 1 << 20,
+            per_key: 1,
+            lease_ms: None,
+            max_wait: Duration::ZERO,
+            isolates_failures: false,
+            partitions: None,
+        }
+    }
+
+    /// # Errors
+    /// [`Error::Invalid`], with the name of the field as its pointer.
+    fn check(&self) -> Result<(), Error> {
+        within("/max_records", self.max_records, 1..=RECORDS_MAX)?;
+        within("/per_key", self.per_key, 1..=PER_KEY_MAX)?;
+        self.lease_ms.map_or(Ok(()), |lease_ms| within("/lease_ms", lease_ms, LEASE_MS))
+    }
+}
+
+/// What a worker says of a record that it has got.
+#[derive(Debug, Clone)]
+pub struct Settle<R = String> {
+    /// The receipt of the delivery.
+    pub receipt: R,
+    /// What becomes of the record.
+    pub verdict: Verdict,
+    /// The reason of a failure.
+    pub error: Option<String>,
+}
+
+/// A record under a lease.
+#[derive(Debug, Clone)]
+pub struct Job {
+    /// The record.
+    pub record: QueueRecord,
+    /// What the worker answers with.
+    pub receipt: String,
+    /// The same for [`Gateway::settle_held`], and the number of the delivery.
+    pub delivery: Delivery,
+}
+
+/// The answer to a receive.
+#[derive(Debug)]
+pub struct Received {
+    /// The queue.
+    pub queue: Arc<QueueDefinition>,
+    /// The records. Those of a key are in their order.
+    pub jobs: Vec<Job>,
+    /// The length of their lease.
+    pub lease_ms: u32,
+    /// One for each verdict of the request.
+    pub outcomes: Vec<Outcome>,
+    /// Counts the records in the caller's share of the memory.
+    pub memory: Permit,
+}
+
+/// The records that a transaction acknowledges.
+#[derive(Debug)]
+pub(crate) struct PreparedReceipts {
+    queue: Arc<QueueDefinition>,
+    pub(crate) coordinator: PartitionRef,
+    receipts: Vec<Receipt>,
+}
+
+impl Gateway {
+    /// Takes verdicts in their order. Each can be repeated. When this returns, their effects are durable.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`], [`QueueError::NotFound`], [`Error::LeaderUnavailable`], and the errors of a write.
+    pub async fn settle(&self, name: &GroupId, verdicts: Vec<Settle>) -> Result<Vec<Outcome>, Error> {
+        let queue = self.queue_to_work(name)?;
+        let (settlements, are_valid) = self.read_verdicts(&queue, verdicts)?;
+        Ok(with_invalid(self.send_verdicts(&queue, settlements).await?, &are_valid))
+    }
+
+    /// As [`Gateway::settle`], for a protocol that keeps the receipts of `queue` for its client.
+    ///
+    /// # Errors
+    /// As [`Gateway::settle`].
+    pub async fn settle_held(
+        &self,
+        queue: &QueueDefinition,
+        verdicts: impl IntoIterator<Item = Settle<Receipt>>,
+    ) -> Result<Vec<Outcome>, Error> {
+        self.queue_to_work(&queue.name)?;
+        let settlements = Vec::from_iter(verdicts.into_iter().map(settlement));
+        let mut outcomes = Vec::new();
+        for part in settlements.chunks(RECORDS_MAX) {
+            outcomes.extend(self.send_verdicts(queue, part.to_vec()).await?);
+        }
+        Ok(outcomes)
+    }
+
+    /// Gives records back that no worker has seen. It needs no right, and does not wait.
+    pub fn give_back(&self, queue: &QueueDefinition, receipts: impl IntoIterator<Item = Receipt>) {
+        let settlements = Vec::from_iter(receipts.into_iter().map(|receipt| verdict_on(receipt, Verdict::Unsent)));
+        if let Some(at) = self.coordinator_of_queue(queue).ok().filter(|_| !settlements.is_empty()) {
+            let call = Call::Queue { id: queue.id, call: Box::new(QueueCall::Work { settlements, ask: None }) };
+            self.broker.queues().notify(&at, call, Recipient::AnyLeader);
+        }
+    }
+
+    /// Takes verdicts, and then waits for records and leases them. Without a wait, both are one write. The lease is
+    /// durable when this returns.
+    ///
+    /// # Errors
+    /// As [`Gateway::settle`], and why the first record cannot be read. The verdicts may have been taken.
+    pub async fn receive(
+        &self,
+        name: &GroupId,
+        request: &ReceiveRequest,
+        verdicts: Vec<Settle>,
+    ) -> Result<Received, Error> {
+        let queue = self.queue_to_work(name)?;
+        let (settlements, are_valid) = self.read_verdicts(&queue, verdicts)?;
+        let received = self.settle_and_receive(queue, request, settlements).await?;
+        Ok(Received { outcomes: with_invalid(received.outcomes, &are_valid), ..received })
+    }
+
+    /// As [`Gateway::receive`], for a protocol that keeps the receipts of `queue` for its client.
+    ///
+    /// # Errors
+    /// As [`Gateway::receive`].
+    pub async fn receive_held(
+        &self,
+        queue: &QueueDefinition,
+        request: &ReceiveRequest,
+        mut verdicts: Vec<Settle<Receipt>>,
+    ) -> Result<Received, Error> {
+        let current = Some(self.queue_to_work(&queue.name)?).filter(|current| current.id == queue.id);
+        let current = current.ok_or_else(|| QueueError::NotFound(queue.name.clone()))?;
+
+        let last = verdicts.split_off(verdicts.len().saturating_sub(RECORDS_MAX));
+        let earlier = self.settle_held(queue, verdicts).await?;
+        let received = self.settle_and_receive(current, request, last.into_iter().map(settlement).collect()).await?;
+        Ok(Received { outcomes: [earlier, received.outcomes].concat(), ..received })
+    }
+
+    async fn settle_and_receive(
+        &self,
+        queue: Arc<QueueDefinition>,
+        request: &ReceiveRequest,
+        mut settlements: Vec<Settlement>,
+    ) -> Result<Received, Error> {
+        request.check()?;
+        let mut ask = self.ask_of(&queue, request)?;
+        let deadline = Instant::now() + request.max_wait;
+
+        let memory = self.in_flight().admit(0)?;
+        let mut received = Received { queue, jobs: Vec::new(), lease_ms: ask.lease_ms, outcomes: Vec::new(), memory };
+        let mut retry = Retry::new();
+        loop {
+            let most = if settlements.is_empty() { CALL_WAIT } else { SETTLING_WAIT };
+            ask.wait = deadline.saturating_duration_since(Instant::now()).min(most);
+            let worked = self.wait_for_grant(&received.queue, std::mem::take(&mut settlements), &ask).await?;
+            received.outcomes.extend(&worked.outcomes);
+
+            let is_granted = !worked.grant.is_empty();
+            match Box::pin(self.deliver(&mut received, &worked, request)).await {
+                Err(Error::LeaderUnavailable) if retry.again(self.broker.leaders()).await => continue,
+                delivered => delivered?,
+            }
+            // A grant without a job had only records that no longer exist.
+            if !received.jobs.is_empty() || self.is_draining() || (!is_granted && Instant::now() >= deadline) {
+                return Ok(received);
+            }
+        }
+    }
+
+    /// A request without a key gets one, so that this node can repeat it after a failover.
+    fn ask_of(&self, queue: &QueueDefinition, request: &ReceiveRequest) -> Result<Ask, Error> {
+        let secret = self.secret()?;
+        let caller = self.caller().to_string();
+        let half = |key: &str, part: &[u8]| secret.derive_id(HASH_KIND, &[part, caller.as_bytes(), key.as_bytes()]);
+        let hash =
+            |key: &str| Uuid::from_u64_pair(half(key, b"high").cast_unsigned(), half(key, b"low").cast_unsigned());
+        Ok(Ask {
+            holder: shortened(&request.worker),
+            request: request.key.as_deref().map_or_else(Uuid::new_v4, hash).as_u128(),
+            max_records: request.max_records,
+            per_key: request.per_key,
+            lease_ms: request.lease_ms.unwrap_or(queue.settings.lease_ms),
+            isolates_failures: request.isolates_failures,
+            partitions: request.partitions.clone(),
+            wait: Duration::ZERO,
+        })
+    }
+
+    async fn wait_for_grant(
+        &self,
+        queue: &QueueDefinition,
+        settlements: Vec<Settlement>,
+        ask: &Ask,
+    ) -> Result<Worked, Error> {
+        let may_give_up = settlements.is_empty();
+        let _waiting = (!ask.wait.is_zero()).then(FetchWait::begin);
+        let reply = tokio::select! {
+            biased;
+            reply = self.ask_queue(queue, QueueCall::Work { settlements, ask: Some(ask.clone()) }) => reply?,
+            () = self.until_draining(), if may_give_up => return Ok(Worked::default()),
+            () = self.until_unconfirmed(), if may_give_up => return Err(Error::Unconfirmed),
+        };
+        if let Reply::Work(worked) = reply { Ok(worked) } else { Err(unexpected()) }
+    }
+
+    /// Reads the records of a grant. Those that no longer exist are finished. The first one that cannot be read or does
+    /// not fit goes back with all after it, because they may have its key.
+    ///
+    /// # Errors
+    /// Only if there is no job.
+    async fn deliver(&self, received: &mut Received, worked: &Worked, request: &ReceiveRequest) -> Result<(), Error> {
+        let queue = Arc::clone(&received.queue);
+        let mut unsent = Unsent { gateway: self, queue: &queue, grant: &worked.grant };
+        // The rights may have ended during the wait.
+        self.queue_to_work(&queue.name)?;
+
+        let receipts = Receipts { secret: self.secret()?, queue: queue.id };
+        let mut reader = Reader::new(self, &queue, &worked.sources)?;
+        let mut settlements = Vec::new();
+        let mut rest = worked.grant.as_slice();
+        let mut failure = None;
+        while let Some((&delivery, later)) = rest.split_first().filter(|_| failure.is_none()) {
+            let Delivery { receipt, .. } = delivery;
+            match reader.get(receipt.address).await {
+                Ok(Ok(record)) => {
+                    let bytes = record.record.get().content_bytes();
+                    if !received.jobs.is_empty() && received.memory.amount() + bytes > request.max_bytes {
+                        break;
+                    }
+                    failure = received.memory.grow(bytes).err();
+                    received.jobs.extend(failure.is_none().then(|| Job {
+                        record,
+                        receipt: receipts.encode(receipt),
+                        delivery,
+                    }));
+                }
+                Ok(Err(End::Compacted)) => settlements.push(verdict_on(receipt, Verdict::Compacted)),
+                Ok(Err(_)) => settlements.push(verdict_on(receipt, Verdict::Lost)),
+                Err(error) => failure = Some(error),
+            }
+            rest = if failure.is_none() { later } else { rest };
+        }
+
+        // A damaged record fails, so that it does not stay in front of the others.
+        let failure = failure.filter(|_| received.jobs.is_empty());
+        if let Some((error, first)) = failure.as_ref().filter(|error| error.is_damage()).zip(rest.first()) {
+            let failed = verdict_on(first.receipt, Verdict::Nack { delay_ms: None });
+            settlements.push(Settlement { error: Some(shortened(&error.to_string())), ..failed });
+        }
+        settlements.extend(rest.iter().map(|delivery| verdict_on(delivery.receipt, Verdict::Unsent)));
+        let settled = self.send_verdicts(&queue, settlements).await;
+
+        unsent.grant = &[];
+        // If they are not given back, their lease ends.
+        failure.or(settled.err().filter(|_| received.jobs.is_empty())).map_or(Ok(()), Err)
+    }
+
+    async fn send_verdicts(
+        &self,
+        queue: &QueueDefinition,
+        settlements: Vec<Settlement>,
+    ) -> Result<Vec<Outcome>, Error> {
+        if settlements.is_empty() {
+            return Ok(Vec::new());
+        }
+        match Box::pin(self.ask_queue(queue, QueueCall::Work { settlements, ask: None })).await? {
+            Reply::Work(worked) => Ok(worked.outcomes),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Returns the verdicts whose receipts are valid, and for each verdict whether it is among them.
+    fn read_verdicts(
+        &self,
+        queue: &QueueDefinition,
+        verdicts: Vec<Settle>,
+    ) -> Result<(Vec<Settlement>, Vec<bool>), Error> {
+        within("", verdicts.len(), 0..=RECORDS_MAX)?;
+        let receipts = Receipts { secret: self.secret()?, queue: queue.id };
+        let mut settlements = Vec::with_capacity(verdicts.len());
+        let mut are_valid = Vec::with_capacity(verdicts.len());
+        for Settle { receipt, verdict, error } in verdicts {
+            match verdict {
+                Verdict::Nack { delay_ms: Some(ms) } => within("/delay_ms", ms, 0..=BACKOFF_MS_MAX.into())?,
+                Verdict::Extend { lease_ms: Some(ms) } => within("/lease_ms", ms, LEASE_MS)?,
+                _ => {}
+            }
+            let receipt = receipts.decode(&receipt);
+            are_valid.push(receipt.is_some());
+            settlements.extend(receipt.map(|receipt| settlement(Settle { receipt, verdict, error })));
+        }
+        Ok((settlements, are_valid))
+    }
+
+    /// Checks the rights and the receipts of a transaction's step.
+    pub(crate) fn prepare_receipts(&self, name: &GroupId, texts: &[String]) -> Result<PreparedReceipts, Error> {
+        let queue = self.queue_to_work(name)?;
+        within("/queue/ack", texts.len(), 1..=RECORDS_MAX)?;
+        let codec = Receipts { secret: self.secret()?, queue: queue.id };
+        let receipts = Option::from_iter(texts.iter().map(|text| codec.decode(text)));
+        let receipts = receipts.ok_or(QueueError::InvalidReceipt)?;
+        Ok(PreparedReceipts { coordinator: self.coordinator_of_queue(&queue)?, queue, receipts })
+    }
+
+    /// Locks the records for a transaction, and returns when that is durable. The caller limits the time.
+    pub(crate) async fn write_receipts(
+        &self,
+        PreparedReceipts { queue, receipts, .. }: PreparedReceipts,
+        producer: ProducerEpoch,
+        number: u32,
+    ) -> Result<(), Error> {
+        self.ask_queue(&queue, QueueCall::Lock { producer, number, receipts }).await.map(drop)
+    }
+}
+
+/// Gives the records of a grant back if the receive ends without an answer, as when its client has left.
+struct Unsent<'u> {
+    gateway: &'u Gateway,
+    queue: &'u QueueDefinition,
+    grant: &'u [Delivery],
+}
+
+impl Drop for Unsent<'_> {
+    fn drop(&mut self) {
+        self.gateway.give_back(self.queue, self.grant.iter().map(|delivery| delivery.receipt));
+    }
+}
+
+fn verdict_on(receipt: Receipt, verdict: Verdict) -> Settlement {
+    Settlement { receipt, verdict, error: None }
+}
+
+fn settlement(Settle { receipt, verdict, error }: Settle<Receipt>) -> Settlement {
+    Settlement { receipt, verdict, error: error.as_deref().map(shortened) }
+}
+
+/// The outcomes of all verdicts, from those of the valid ones.
+fn with_invalid(outcomes: Vec<Outcome>, are_valid: &[bool]) -> Vec<Outcome> {
+    let mut outcomes = outcomes.into_iter();
+    let outcome = |is_valid: &bool| is_valid.then(|| outcomes.next()).flatten().unwrap_or(Outcome::InvalidReceipt);
+    are_valid.iter().map(outcome).collect()
+}

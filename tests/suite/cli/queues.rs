@@ -1,0 +1,59 @@
+//! Commands for queues.
+
+use std::process::Stdio;
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+use tidegate_tests::endpoint::Endpoint;
+use tidegate_tests::guarded::Caller;
+use tidegate_tests::process::binary;
+use tidegate_tests::wait::until;
+
+use super::transcript::Scene;
+use super::{Person, node};
+
+/// Queues are created, worked, inspected, changed and deleted.
+#[test]
+fn transcript() {
+    let (_data, node) = node();
+    let endpoint = Endpoint::start(|_| Some((204, &[]))).unwrap();
+    let names = vec![("ENDPOINT", endpoint.url())];
+    Scene { person: &Person::new(Some(node.url())), names, measures: false }.check("queues.txt");
+}
+
+/// The first signal lets a command finish. The second one kills it, and its record is not acknowledged.
+#[test]
+fn a_worker_stops_cleanly() {
+    let (_data, node) = node();
+    let person = Person::new(Some(node.url()));
+    let caller = Caller::anonymous(node.address());
+    caller.must("PUT", "/v1/queues/q", &json!({"topics": ["orders"]})).unwrap();
+    let status = || caller.must("GET", "/v1/queues/q", &Value::Null).unwrap()["status"].take();
+
+    for (is_killed, code) in [(false, 0), (true, 143)] {
+        let folder = tempfile::tempdir().unwrap();
+        let file = |name: &str| folder.path().join(name);
+        let mut worker = person.command(&binary().unwrap());
+        let script = "echo $$ > id; mv id begun; until [ -e go ]; do sleep 0.02; done";
+        worker.args(["queue", "work", "q", "--", "sh", "-c", script]).current_dir(folder.path());
+        let messages = Stdio::from(std::fs::File::create(file("messages")).unwrap());
+        let mut worker = worker.stderr(messages).spawn().unwrap();
+        until("the command has begun", || file("begun").exists());
+
+        kill_process(Pid::from_child(&worker), Signal::TERM).unwrap();
+        until("the worker waits", || std::fs::read_to_string(file("messages")).unwrap().contains("another signal"));
+        if is_killed {
+            kill_process(Pid::from_child(&worker), Signal::TERM).unwrap();
+        } else {
+            std::fs::write(file("go"), "").unwrap();
+        }
+        assert_eq!(worker.wait().unwrap().code(), Some(code));
+
+        let command = Pid::from_raw(std::fs::read_to_string(file("begun")).unwrap().trim().parse().unwrap()).unwrap();
+        assert!(rustix::process::test_kill_process(command).is_err());
+        assert_eq!(
+            (&status()["totals"]["acknowledged"], &status()["leased"]),
+            (&json!(1), &json!(u8::from(is_killed)))
+        );
+    }
+}

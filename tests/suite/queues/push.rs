@@ -1,0 +1,147 @@
+//! Queues that send their records to an endpoint.
+
+use std::io::Write as _;
+use std::process::{Command, Stdio};
+
+use serde_json::{Value, json};
+use tidegate_tests::endpoint::{Endpoint, Pushed, Reply};
+use tidegate_tests::oracle;
+
+use super::{NULL, Queue, fill, header, produce, start, values};
+
+const DONE: Reply = Some((204, &[]));
+
+/// Lets a library of Standard Webhooks verify pushes: a single record, a batch, a raw text, a test, and one with two
+/// signatures. Each must fail with another body.
+fn verify_with(command: &mut Command, script: &str) {
+    let node = start();
+    produce(&node.admin, &json!([{"key": "k", "text": "één"}, {"value": {"n": 1}}]));
+    let mut cases = Vec::new();
+    for (name, push, count) in
+        [("one", json!({}), 4), ("batch", json!({"max_records": 9}), 3), ("raw", json!({"format": "raw"}), 4)]
+    {
+        let endpoint = Endpoint::start(|_| DONE).unwrap();
+        let queue = Queue::named(&node.admin, name);
+        let push = crate::live::merged(push, &json!({"url": endpoint.url()}));
+        let old = queue.must("PUT", "", &json!({"topics": ["t"], "push": push}))["signing_secret"].take();
+        queue.until(&json!({"totals/acknowledged": 2}));
+        assert_eq!(queue.must("POST", "/push/test", &NULL)["status"], 204);
+        assert!(!queue.call("GET", "", &NULL).text().contains("whsec_"));
+
+        let new = queue.must("POST", "/push/secret", &NULL)["signing_secret"].take();
+        queue.must("POST", "/push/test", &NULL);
+        let requests = endpoint.until_requests(count);
+        cases.extend(requests.iter().map(|pushed| json!({"secret": old, "request": pushed})));
+        cases.push(json!({"secret": new, "request": requests.last()}));
+    }
+
+    let script = oracle::root().join("tests/clients").join(script);
+    let mut child = command.arg(script).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    child.stdin.take().unwrap().write_all(json!(cases).to_string().as_bytes()).unwrap();
+    assert_eq!(String::from_utf8_lossy(&child.wait_with_output().unwrap().stdout), "14 pushes are verified\n");
+}
+
+#[test]
+fn pushes_verify_in_python() {
+    verify_with(&mut Command::new(oracle::program("python").unwrap()), "webhooks.py");
+}
+
+#[test]
+fn pushes_verify_in_javascript() {
+    let Some(folder) = oracle::node_folder().unwrap() else { return };
+    verify_with(Command::new(folder.join("bin/node")).env("NODE_PATH", folder.join("node_modules")), "webhooks.js");
+}
+
+/// A batch that fails is taken apart, so only the bad records become dead letters. Each attempt has the same id.
+#[test]
+fn a_bad_record_takes_no_other_with_it() {
+    let node = start();
+    let has = |pushed: &Pushed, value: u64| pushed.records().iter().any(|record| record["value"] == value);
+    let endpoint = Endpoint::start(move |pushed| match () {
+        () if has(pushed, 1) => Some((500, &[])),
+        () if has(pushed, 2) => Some((422, &[("tidegate-retry", "never")])),
+        () => DONE,
+    })
+    .unwrap();
+    fill(&node.admin, 5);
+    let push = json!({"url": endpoint.url(), "max_records": 10});
+    let queue =
+        Queue::create(&node.admin, "q", &json!({"push": push, "max_deliveries": 3, "backoff": {"first_ms": 0}}));
+    queue.until(&json!({"totals/acknowledged": 3, "dead": 2}));
+
+    let mut letters = queue.records("GET", "/records?state=dead", &NULL);
+    letters.sort_by_key(|letter| letter["offset"].as_u64());
+    assert_eq!(values(&letters), json!([1, 2]));
+    assert_eq!(header(&letters[0], "__dlq.errors.message"), "the endpoint has answered 500");
+
+    let alone = endpoint.requests().into_iter().filter(|pushed| values(&pushed.records()) == json!([1]));
+    assert_eq!(
+        Value::from_iter(alone.map(|it| it.headers["webhook-id"].clone())),
+        json!([letters[0]["id"], letters[0]["id"]])
+    );
+}
+
+#[test]
+fn status_410_pauses_the_queue() {
+    let node = start();
+    let endpoint = Endpoint::start(|_| Some((410, &[]))).unwrap();
+    let queue = Queue::create(&node.admin, "q", &json!({"push": {"url": endpoint.url()}}));
+    fill(&node.admin, 1);
+    tidegate_tests::wait::until("it is paused", || queue.must("GET", "", &NULL)["paused"] == true);
+
+    queue.must("DELETE", "/push", &NULL);
+    queue.must("PATCH", "", &json!({"paused": false}));
+    assert_eq!(queue.next()["delivery"], 1);
+}
+
+/// Private addresses, the node's own listeners and odd URLs are refused when they are set.
+#[test]
+fn denied_urls_are_refused() {
+    let node = start();
+    let own = format!("http://{}/v1/topics/t/raw", node.admin.address);
+    for (url, words) in [
+        ("http://127.0.0.2:9/", "push.allowed.networks"),
+        ("https://10.0.0.1/", "push.allowed.networks"),
+        ("https://[::1]/", "push.allowed.networks"),
+        ("https://169.254.0.1/", "link-local"),
+        ("http://192.0.3.1/", "https"),
+        (&own, "listener"),
+        ("ftp://127.0.0.1/", "http"),
+        ("http://a:b@127.0.0.1:9/", "refused"),
+    ] {
+        let answer = Queue::named(&node.admin, "q").call("PUT", "", &json!({"topics": ["t"], "push": {"url": url}}));
+        assert!(answer.status == 422 && answer.text().contains(words), "{url}: {}", answer.text());
+    }
+}
+
+/// The address of a name or a literal is checked at each connection, and a redirect is not followed.
+#[test]
+fn a_denied_listener_sees_no_connection() {
+    let node = start();
+    let allow = |networks: &str| {
+        node.admin
+            .must("PATCH", "/v1/cluster/config", &json!({"config": {"push.allowed.networks": networks}}))
+            .unwrap();
+    };
+    let endpoint = Endpoint::start(|_| Some((307, &[("location", "/elsewhere")]))).unwrap();
+    allow("127.0.0.1/32,::1/128");
+    let queues = [("literal", "127.0.0.1"), ("named", "localhost")].map(|(name, host)| {
+        let push = json!({"url": endpoint.url().replace("127.0.0.1", host)});
+        Queue::create(&node.admin, name, &json!({"push": push, "paused": true}))
+    });
+
+    allow("");
+    fill(&node.admin, 1);
+    for queue in &queues {
+        queue.must("PATCH", "", &json!({"paused": false}));
+        assert!(queue.call("POST", "/push/test", &NULL).text().contains("push.allowed.networks"));
+        tidegate_tests::wait::until("the queue has met the rule", || {
+            queue.must("GET", "", &NULL)["status"].to_string().contains("push.allowed.networks")
+        });
+        queue.must("PATCH", "", &json!({"paused": true}));
+    }
+    assert_eq!(endpoint.connections(), 0);
+
+    allow("127.0.0.1/32,::1/128");
+    assert_eq!(queues[1].must("POST", "/push/test", &NULL)["status"], 307);
+}

@@ -1,0 +1,88 @@
+//! What a record tells the queues that read it. Each fact is a header with a decimal number, which any producer can
+//! set.
+
+use crate::record::Headers;
+use crate::time::Timestamp;
+
+/// The header with the time before which no queue delivers the record, in ms since 1970-01-01 UTC.
+pub const DELIVER_AT: &str = "tg-deliver-at";
+/// The header with the time from which no queue delivers the record, in ms since 1970-01-01 UTC.
+pub const EXPIRES_AT: &str = "tg-expires-at";
+/// The header with the priority, from 0 to [`PRIORITY_MAX`].
+pub const PRIORITY: &str = "tg-priority";
+/// The highest priority, which goes first.
+pub const PRIORITY_MAX: u8 = 9;
+
+/// When a record is delivered.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Schedule {
+    /// [`DELIVER_AT`]
+    pub deliver_at: Option<Timestamp>,
+    /// [`EXPIRES_AT`]
+    pub expires_at: Option<Timestamp>,
+    /// [`PRIORITY`]
+    pub priority: Option<u8>,
+}
+
+/// The name of a header whose value is not a number in its range.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("the header {0} is not a decimal number in its range")]
+pub struct InvalidHeader(pub &'static str);
+
+impl Schedule {
+    /// Reads the headers of a record. Of a repeated header, the last one counts.
+    ///
+    /// # Errors
+    /// [`InvalidHeader`], also if a later header of that name is valid.
+    pub fn of(headers: Headers<'_>) -> Result<Self, InvalidHeader> {
+        let mut schedule = Self::default();
+        for header in headers.iter() {
+            let time = |name| decimal(header.value).map(Timestamp::from_millis).ok_or(InvalidHeader(name));
+            match header.name {
+                DELIVER_AT => schedule.deliver_at = Some(time(DELIVER_AT)?),
+                EXPIRES_AT => schedule.expires_at = Some(time(EXPIRES_AT)?),
+                PRIORITY => {
+                    let level = decimal(header.value).filter(|level| *level <= PRIORITY_MAX);
+                    schedule.priority = Some(level.ok_or(InvalidHeader(PRIORITY))?);
+                }
+                _ => {}
+            }
+        }
+        Ok(schedule)
+    }
+}
+
+/// The number in the value of a header; `None` unless that has only digits.
+pub fn decimal<T: std::str::FromStr>(value: Option<&[u8]>) -> Option<T> {
+    let digits = value.filter(|value| value.iter().all(u8::is_ascii_digit))?;
+    std::str::from_utf8(digits).ok()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::record::put_bytes;
+
+    fn read(headers: &[(&str, Option<&str>)]) -> Result<Schedule, InvalidHeader> {
+        let mut bytes = Vec::new();
+        for (name, value) in headers {
+            put_bytes(&mut bytes, Some(name.as_bytes()));
+            put_bytes(&mut bytes, value.map(str::as_bytes));
+        }
+        Schedule::of(Headers::take(&mut bytes.as_slice(), headers.len()).unwrap())
+    }
+
+    #[test]
+    fn only_decimal_numbers_are_read() {
+        let schedule =
+            read(&[(DELIVER_AT, Some("1")), ("other", None), (PRIORITY, Some("09")), (DELIVER_AT, Some("7"))]);
+        let deliver_at = Some(Timestamp::from_millis(7));
+        assert_eq!(schedule, Ok(Schedule { deliver_at, expires_at: None, priority: Some(9) }));
+
+        for value in ["", "-1", "+1", " 1", "1.0", "1e3", "2026-01-01T00:00:00Z", "9223372036854775808"] {
+            assert_eq!(read(&[(EXPIRES_AT, Some(value))]), Err(InvalidHeader(EXPIRES_AT)), "{value}");
+        }
+        assert_eq!(read(&[(PRIORITY, Some("10"))]), Err(InvalidHeader(PRIORITY)));
+        assert_eq!(read(&[(DELIVER_AT, None), (DELIVER_AT, Some("1"))]), Err(InvalidHeader(DELIVER_AT)));
+    }
+}

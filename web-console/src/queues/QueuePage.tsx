@@ -1,0 +1,232 @@
+// One queue: its figures, the keys that hold up records, its records, and its pushes.
+
+import { Alert, Button, Code, SimpleGrid, Text } from '@mantine/core';
+import { useQuery } from '@tanstack/react-query';
+import { useNavigate, useParams } from '@tanstack/react-router';
+import { Pause, Play, Trash } from 'lucide-react';
+import { useEffect, useState } from 'react';
+import { alterQueue, call, deleteQueue, getQueue, type QueueDetail, type QueueStatus, testPush, useChange } from '../api';
+import { compact, count, duration, time } from '../lib/format';
+import { curl, tidegate } from '../lib/shell';
+import { t } from '../lib/text';
+import { useDialog } from '../lib/url';
+import { Chart } from '../ui/Chart';
+import { CopyMenu } from '../ui/Copy';
+import { DataTable } from '../ui/DataTable';
+import { Dialog, notify } from '../ui/Dialog';
+import { Failure, Loaded } from '../ui/Failure';
+import { Figures, Page, Section, TopicLink } from '../ui/Page';
+import { QueueRecords, Shortened } from './QueueRecords';
+import { QueueState, recordStates } from './state';
+
+/** The samples of an hour. */
+const SAMPLES_MAX = 720;
+
+export function QueuePage() {
+  const path = useParams({ from: '/queues/$queue' });
+  const dialog = useDialog<'delete'>();
+  const query = useQuery({ queryKey: ['queue', path.queue], queryFn: () => call(getQueue({ path })) });
+  const pause = useChange((paused: boolean) => call(alterQueue({ path, body: { paused } })));
+  const isPaused = query.data?.paused;
+  const commands = {
+    curl: curl(`/v1/queues/${encodeURIComponent(path.queue)}`),
+    tidegate: tidegate('queue', 'describe', '--', path.queue),
+  };
+  const actions = query.data && (
+    <>
+      <CopyMenu commands={commands} />
+      <Button variant="default" leftSection={<Trash />} onClick={() => dialog.open('delete')}>
+        {t('Delete')}
+      </Button>
+      <Button leftSection={isPaused ? <Play /> : <Pause />} loading={pause.isPending} onClick={() => pause.mutate(!isPaused)}>
+        {isPaused ? t('Resume') : t('Pause')}
+      </Button>
+    </>
+  );
+  return (
+    <Page title={path.queue} parent={{ to: '/queues', label: t('Queues') }} actions={actions}>
+      <Failure error={pause.error} />
+      <Loaded query={query}>
+        {({ status, ...queue }) =>
+          status && (
+            <>
+              <Summary queue={queue} status={status} />
+              <Rates key={queue.created_at} status={status} at={query.dataUpdatedAt} />
+              <Keys status={status} />
+              <QueueRecords queue={queue} status={status} />
+              <Pushes queue={queue} status={status} />
+              <Settings queue={queue} />
+              {dialog.name === 'delete' && <DeleteDialog queue={queue.name} />}
+            </>
+          )
+        }
+      </Loaded>
+    </Page>
+  );
+}
+
+type Props = { queue: QueueDetail; status: QueueStatus };
+
+function Summary({ queue, status }: Props) {
+  const { lost, expired, compacted } = status.totals;
+  return (
+    <>
+      {status.stalls.map(({ detail }) => (
+        <Alert key={detail} role="status" color="red" title={t('Stalled')}>
+          {detail}
+        </Alert>
+      ))}
+      {lost + expired + compacted > 0 && (
+        <Alert role="status" color={lost > 0 ? 'red' : 'yellow'}>
+          {t('Not delivered: {lost} deleted by their topic, {expired} expired, {compacted} compacted.', { lost, expired, compacted })}
+        </Alert>
+      )}
+      <Figures
+        items={[
+          [t('State'), <QueueState queue={{ ...queue, status }} />],
+          [t('Ready'), count(status.ready + status.unread)],
+          [t('Oldest ready'), status.oldest_ready_seconds === undefined ? '–' : duration(status.oldest_ready_seconds)],
+          [t('Leased'), count(status.leased)],
+          [t('Idle workers'), count(status.waiting_workers)],
+          [t('Acknowledged'), count(status.totals.acknowledged)],
+        ]}
+      />
+    </>
+  );
+}
+
+/** The node keeps no history of a queue, so the page takes its own samples. */
+function Rates({ status, at }: { status: QueueStatus; at: number }) {
+  const [seen, setSeen] = useState<{ at: number; status: QueueStatus }[]>([]);
+  useEffect(() => setSeen((seen) => [...seen.filter((it) => it.at < at).slice(-SAMPLES_MAX), { at, status }]), [at]);
+  const samples = seen.map(({ at, status }, index) => {
+    const before = seen[index - 1];
+    const rate = (end: 'acknowledged' | 'dead') => before && ((status.totals[end] - before.status.totals[end]) * 1_000) / (at - before.at);
+    return { ...status, timestamp: at, acknowledged: rate('acknowledged'), died: rate('dead') };
+  });
+  const history = { interval_ms: 5_000, samples };
+  return (
+    <SimpleGrid cols={{ base: 1, md: 2 }}>
+      <Chart
+        title={t('Open records')}
+        history={history}
+        format={compact}
+        series={[
+          [t('Ready'), (it) => it.ready + it.unread],
+          [t('Behind their key'), (it) => it.waiting],
+        ]}
+      />
+      <Chart
+        title={t('Records per second')}
+        history={history}
+        format={compact}
+        series={[
+          [t('Acknowledged'), (it) => it.acknowledged],
+          [t('Dead letters'), (it) => it.died],
+        ]}
+      />
+    </SimpleGrid>
+  );
+}
+
+function Keys({ status: { longest_keys: keys = [] } }: { status: QueueStatus }) {
+  if (keys.length === 0) return null;
+  return (
+    <Section title={t('Keys with the most records')}>
+      <DataTable
+        label={t('Keys with the most records')}
+        pageName="keys"
+        rows={keys}
+        rowKey={(row) => `${row.topic} ${row.key}`}
+        columns={[
+          { title: t('Key'), cell: (row) => <Shortened text={row.key} /> },
+          { title: t('Topic'), isMinor: true, cell: (row) => <TopicLink topic={row.topic} /> },
+          { title: t('First record'), isMinor: true, cell: (row) => recordStates()[row.state] ?? row.state },
+          { title: t('Last error'), cell: (row) => <Shortened text={row.error} /> },
+          { title: t('Failures'), isNumber: true, isMinor: true, cell: (row) => count(row.failures) },
+          { title: t('Records'), isNumber: true, cell: (row) => count(row.records) },
+        ]}
+      />
+    </Section>
+  );
+}
+
+function Pushes({ queue: { name: queue, push }, status }: Props) {
+  const test = useChange(
+    () => call(testPush({ path: { queue } })),
+    ({ status, error }) => notify(error ?? t('The endpoint has answered {status}.', { status: String(status) })),
+  );
+  if (!push) return null;
+  const { breaker_open, window = 0, attempts = [] } = status.push ?? {};
+  const action = (
+    <Button variant="default" loading={test.isPending} onClick={() => test.mutate()}>
+      {t('Send a test')}
+    </Button>
+  );
+  return (
+    <Section title={t('Pushes')} actions={action}>
+      <Failure error={test.error} />
+      <Text size="sm" style={{ overflowWrap: 'anywhere' }}>
+        <Code>{push.url}</Code>{' '}
+        {breaker_open ? t('The breaker is open: the endpoint gets only probes.') : t('Requests at a time: {n}.', { n: window })}
+      </Text>
+      {attempts.length > 0 && (
+        <DataTable
+          label={t('Pushes')}
+          pageName="pushes"
+          rows={attempts}
+          rowKey={(row) => `${row.time} ${row.id}`}
+          columns={[
+            { title: t('Time'), cell: (row) => time(row.time).slice(11) },
+            { title: 'webhook-id', isMinor: true, cell: (row) => <span className="name mono">{row.id}</span> },
+            { title: t('Answer'), cell: (row) => <Shortened text={row.error ?? String(row.status)} /> },
+            { title: t('Records'), isNumber: true, isMinor: true, cell: (row) => count(row.records) },
+            { title: 'ms', isNumber: true, cell: (row) => count(row.duration_ms) },
+          ]}
+        />
+      )}
+    </Section>
+  );
+}
+
+function Settings({ queue }: { queue: QueueDetail }) {
+  const { first_ms, factor, max_ms } = queue.backoff;
+  const rows = [
+    ['topics', queue.topics.map((topic) => <div key={topic}>{<TopicLink topic={topic} />}</div>)],
+    ['filter', queue.filter],
+    ['order', queue.order],
+    ['lease_ms', duration(queue.lease_ms / 1_000)],
+    ['max_deliveries', queue.max_deliveries < 0 ? '∞' : queue.max_deliveries],
+    ['backoff', `${duration(first_ms / 1_000)} × ${factor} ≤ ${duration(max_ms / 1_000)}`],
+    ['on_expiry', queue.on_expiry],
+    ['dead_letter_topic', queue.dead_letter_topic && <TopicLink topic={queue.dead_letter_topic} />],
+    ['runs_as', queue.runs_as],
+  ] as const;
+  return (
+    <Section title={t('Settings')}>
+      <DataTable
+        label={t('Settings')}
+        pageName="settings"
+        rows={rows.filter(([, value]) => value)}
+        rowKey={([name]) => name}
+        columns={[
+          { title: t('Name'), cell: ([name]) => <span className="mono">{name}</span> },
+          { title: t('Value'), cell: ([, value]) => value },
+        ]}
+      />
+    </Section>
+  );
+}
+
+function DeleteDialog({ queue }: { queue: string }) {
+  const navigate = useNavigate();
+  const change = useChange(
+    () => call(deleteQueue({ path: { queue } })),
+    () => (notify(t('{name} is deleted.', { name: queue })), navigate({ to: '/queues', replace: true })),
+  );
+  return (
+    <Dialog title={t('Delete the queue')} action={t('Delete')} change={change} confirm={queue}>
+      <Text size="sm">{t('The queue forgets which records are done. Its topics and its dead letters stay.')}</Text>
+    </Dialog>
+  );
+}
