@@ -68,7 +68,7 @@ test-suite: setup-test ## Run tests of the whole system on a node without optimi
 	@tests/cargo build --workspace --bin tidegate
 	@RUST_MIN_STACK=33554432 TIDEGATE=$(TEST_BIN)/tidegate tests/run --suite $(ARGS)
 
-test-outside: setup-test node ## Run what needs large downloads (ARGS="kafka previous-build generated-clients kafka-suites kafka-clients kafka-engines stream-clients identity-providers autobahn")
+test-outside: setup-test node ## Run what needs large downloads (ARGS="kafka previous-build generated-clients kafka-suites kafka-clients kafka-shares kafka-engines stream-clients identity-providers autobahn")
 	@tests/outside/run $(ARGS)
 
 verify: setup-test ## Everything a reviewer checks, read-only: format, lints, tests, documentation, licences
@@ -206,6 +206,11 @@ outside/kafka-clients: node ## Exchange records between HTTP and ten of Kafka's 
 	@.ci/setup kafka python
 	tests/clients/kafka/clients/install.sh
 	TIDEGATE=$(BIN)/tidegate tests/clients/kafka/clients/run.py $(OPTIONS)
+
+outside/kafka-shares: node ## Run the share consumers of Java and confluent-kafka on a queue while nodes are killed
+	@.ci/setup kafka python
+	tests/clients/kafka/clients/install.sh python
+	TIDEGATE=$(BIN)/tidegate tests/clients/kafka/shares/run.py
 
 outside/kafka-engines: node ## Run Streams and Connect with exactly-once while nodes are killed (OPTIONS=--help)
 	@.ci/setup java

@@ -52,6 +52,8 @@ pub struct ApiConfig {
     pub cors_origins: Vec<String>,
     /// The addresses (`host:port`) that clients are told to use.
     pub own_hosts: Vec<String>,
+    /// The addresses on which the node's other listeners are bound. No queue pushes to them.
+    pub other_listeners: Vec<String>,
     /// Other names by which the node may be called: `log.example.com`, `*.example.com` for all names below it, `*` for
     /// every name.
     pub allowed_hosts: Vec<String>,
@@ -83,6 +85,7 @@ impl Default for ApiConfig {
             issuers: None,
             cors_origins: Vec::new(),
             own_hosts: Vec::new(),
+            other_listeners: Vec::new(),
             allowed_hosts: Vec::new(),
             loopback: true,
             published_on_loopback: false,

@@ -62,7 +62,7 @@ pub use gateway::{
 pub use gateway::{
     ChangedQueue, DeadLetters, Job, Peeked, PeekedLetter, PeekedRecord, QueueChange, QueueDescription, QueueFigures,
     QueueOverview, QueuePosition, QueueRecord, QueueStart, ReceiveRequest, Received, SeekTarget, Settle,
-    ShareHeartbeat, StallReport, Timing,
+    ShareHeartbeat, StallReport, Timing, Unsent,
 };
 pub use groups::{
     AssignedTopic, ClassicJoin, ClassicJoined, ClassicMember, ClassicProtocol, ClassicSync, ClassicSynced,

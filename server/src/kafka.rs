@@ -20,6 +20,10 @@ pub(crate) struct KafkaPort {
 }
 
 impl KafkaPort {
+    pub(crate) fn bound(&self) -> Option<std::net::SocketAddr> {
+        self.listener.local_addr().ok()
+    }
+
     /// Binds the address. Returns `None` without one, or if the default port is in use.
     pub(crate) async fn bind(config: Option<&KafkaListener>) -> Result<Option<Self>, StartError> {
         let Some(KafkaListener { address, advertised, is_default }) = config else { return Ok(None) };

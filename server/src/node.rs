@@ -131,6 +131,7 @@ impl Node {
             issuers: issuers(config, &clock)?,
             cors_origins: config.cors_origins.clone(),
             own_hosts: own_hosts(config, address),
+            other_listeners: other_listeners(config, kafka.as_ref()),
             allowed_hosts: config.allowed_hosts.clone(),
             loopback: address.ip().is_loopback(),
             published_on_loopback: config.advertised.as_ref().is_some_and(Address::is_loopback),
@@ -399,6 +400,11 @@ async fn open_directory(config: &Config) -> Result<Store, StartError> {
 fn own_hosts(config: &Config, bound: SocketAddr) -> Vec<String> {
     let named = Address { host: config.listener.host.clone(), port: bound.port() };
     vec![bound.to_string(), named.to_string(), client_address(config, bound)]
+}
+
+fn other_listeners(config: &Config, kafka: Option<&KafkaPort>) -> Vec<String> {
+    let peers = config.peers.iter().map(|peers| peers.listener.to_string());
+    peers.chain(kafka.and_then(KafkaPort::bound).map(|address| address.to_string())).collect()
 }
 
 fn client_address(config: &Config, bound: SocketAddr) -> String {

@@ -50,7 +50,7 @@ impl Operation {
     pub const fn applies_to(self, resource_type: ResourceType) -> bool {
         match resource_type {
             ResourceType::Topic => true,
-            ResourceType::Group => matches!(self, Self::All | Self::Read | Self::Delete | Self::Describe),
+            ResourceType::Group => !matches!(self, Self::Write | Self::Create | Self::Alter),
             ResourceType::Cluster => !matches!(self, Self::Read | Self::Write | Self::Create | Self::Delete),
             ResourceType::TransactionalId => matches!(self, Self::All | Self::Write | Self::Describe),
         }
@@ -63,7 +63,7 @@ impl Operation {
 pub enum ResourceType {
     /// A topic.
     Topic,
-    /// A consumer group.
+    /// A consumer group or a queue.
     Group,
     /// The cluster.
     Cluster,

@@ -6,6 +6,7 @@ import { Site } from './site';
 /** Each secret has the word `secret`. A caller that knows the first topic and the first group must not learn the others. */
 export const [TOPIC, GROUP] = ['secret-topic-a', 'secret-group-a'];
 export const [OTHER_TOPIC, OTHER_GROUP, RECORD] = ['secret-topic-b', 'secret-group-b', 'secret-record'];
+export const QUEUE = 'secret-queue-a';
 export const PASSWORD = 'pässwort: 密码';
 
 export async function guardedSite(config = {}): Promise<Site> {
@@ -16,6 +17,7 @@ export async function guardedSite(config = {}): Promise<Site> {
   }
   for (const group of [GROUP, OTHER_GROUP])
     await site.call('POST', `/v1/groups/${group}/offsets/reset`, { topics: [TOPIC, OTHER_TOPIC], at: 'earliest', dry_run: false });
+  await site.call('PUT', `/v1/queues/${QUEUE}`, { topics: [OTHER_TOPIC], dead_letter_topic: '' });
   return site;
 }
 

@@ -1,7 +1,7 @@
 // The console on a node that needs credentials: signing in, and what each caller gets to see.
 
 import { test as base, expect, type Page } from '@playwright/test';
-import { addUser, GROUP, guardedSite, OTHER_GROUP, OTHER_TOPIC, PASSWORD, reading, RECORD, startSession, TOPIC } from './accounts';
+import { addUser, GROUP, guardedSite, OTHER_GROUP, OTHER_TOPIC, PASSWORD, QUEUE, reading, RECORD, startSession, TOPIC } from './accounts';
 import { button, field, rows, submit } from './fixtures';
 import { expectGoodLooks, LOOKS } from './looks';
 import { Site } from './site';
@@ -55,7 +55,7 @@ async function signIn(page: Page, user: string, password = PASSWORD) {
 async function allViews(page: Page): Promise<string[]> {
   await page.locator('main').waitFor();
   const paths: string[] = await page.evaluate('Object.keys(__TSR_ROUTER__.routesByPath)');
-  const views = paths.map((path) => path.slice(1).replace('$topic', TOPIC).replace('$group', GROUP));
+  const views = paths.map((path) => path.slice(1).replace('$topic', TOPIC).replace('$group', GROUP).replace('$queue', QUEUE));
   expect(views).toContain(`topics/${TOPIC}/configs`);
   expect(views.join(), 'each parameter needs a value here').not.toContain('$');
   return [...views, `topics/${TOPIC}?view=live`, `topics/${TOPIC}?record=0:0`, 'topics?internal=1'];
@@ -88,7 +88,7 @@ const CALLERS: Record<string, Caller> = {
   },
   'the administrator': {
     enter: (page, site) => startSession(page, site.url, site.key),
-    learns: [TOPIC, OTHER_TOPIC, GROUP, OTHER_GROUP, RECORD],
+    learns: [TOPIC, OTHER_TOPIC, GROUP, OTHER_GROUP, QUEUE, RECORD],
   },
 };
 

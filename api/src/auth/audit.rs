@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use reqwest::Url;
 use serde_json::Value;
 use tidegate_cluster::security::{AuditedError, TokenId};
 use tidegate_types::{ErrorCode, json_pointer};
@@ -38,7 +39,8 @@ impl AuditedBody {
         Err(ApiError::new(ErrorCode::BodyTooLarge, detail).with("limit", self.bytes_max))
     }
 
-    /// Keeps a body that was read successfully, without its password and without the fields at the `ignored` pointers.
+    /// Keeps a body that was read successfully, without its password, the path of its endpoint, and the fields at the
+    /// `ignored` pointers.
     ///
     /// # Errors
     /// 400 `malformed-body` if an ignored field has a number or a depth that no event can hold.
@@ -52,6 +54,9 @@ impl AuditedBody {
             body.pointer_mut(parent).and_then(Value::as_object_mut).map(|object| object.remove(&field));
         }
         body.get_mut("password").into_iter().for_each(|field| *field = "(left out)".into());
+        if let Some(Value::String(url)) = body.pointer_mut("/push/url") {
+            *url = Url::parse(url).map(|url| url.origin().ascii_serialization()).unwrap_or_default() + "/…";
+        }
         let _ = self.kept.set(body);
         Ok(())
     }

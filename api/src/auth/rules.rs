@@ -195,7 +195,7 @@ impl Rules {
             let id = operation.operation_id.as_deref().unwrap_or_default();
             let (need, audit) = Need::of(id).unwrap_or((Need::Administrator, None));
             let kind = match id {
-                "commitTransaction" | "abortTransaction" => RequestKind::Ending,
+                "commitTransaction" | "abortTransaction" | "settleRecords" | "settleRecord" => RequestKind::Ending,
                 _ => RequestKind::Ordinary,
             };
             let segment = template

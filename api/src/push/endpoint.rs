@@ -56,7 +56,7 @@ impl Guard {
 
         let config = state.config();
         let image = node.metadata().image;
-        let mut addresses = config.own_hosts.clone();
+        let mut addresses = [config.own_hosts.as_slice(), &config.other_listeners].concat();
         for node in image.nodes.values() {
             let kafka = node.kafka_address.as_ref().map(ToString::to_string);
             addresses

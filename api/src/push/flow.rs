@@ -112,8 +112,8 @@ impl Flow {
         self.under_way += 1;
     }
 
-    /// Ends a request with the records that have these ids.
-    pub(super) fn end(&mut self, ids: &[&str], answer: Answer, now: Instant) -> Verdict {
+    /// Ends a request with the records that have these ids. Returns a verdict for each.
+    pub(super) fn end(&mut self, ids: &[&str], answer: Answer, now: Instant) -> Vec<Verdict> {
         self.under_way -= 1;
         let verdict = match answer {
             Answer::Delivered => Verdict::Ack,
@@ -121,7 +121,7 @@ impl Flow {
             Answer::Refused => Verdict::Reject,
             Answer::Gone => {
                 self.not_before = now + PAUSE_MIN;
-                return Verdict::Release;
+                return vec![Verdict::Release; ids.len()];
             }
             Answer::Throttled { .. } | Answer::Broken | Answer::Unreachable => return self.slow_down(ids, answer, now),
         };
@@ -135,10 +135,10 @@ impl Flow {
         if self.probe_pause.take().is_some() {
             self.not_before = now;
         }
-        verdict
+        vec![verdict; ids.len()]
     }
 
-    fn slow_down(&mut self, ids: &[&str], answer: Answer, now: Instant) -> Verdict {
+    fn slow_down(&mut self, ids: &[&str], answer: Answer, now: Instant) -> Vec<Verdict> {
         self.window = (self.window / 2).max(1);
         let first = ids.first().copied().unwrap_or_default();
         if self.troubles.len() < TROUBLES_MAX
@@ -156,12 +156,16 @@ impl Flow {
         }
         self.not_before = self.not_before.max(now + asked.map_or(Duration::ZERO, |time| time.unwrap_or(PAUSE_MIN)));
 
-        let before = ids.iter().filter_map(|id| self.waiting.get(*id)).min_by_key(|waited| waited.successes).copied();
         if self.waiting.len() >= WAITING_MAX {
             self.waiting.clear();
         }
+        ids.iter().map(|id| self.wait(id, answer, now)).collect()
+    }
+
+    fn wait(&mut self, id: &str, answer: Answer, now: Instant) -> Verdict {
+        let before = self.waiting.get(id).copied();
         let waited = Waited { successes: self.successes, pause: before.map_or(PAUSE_MIN, |it| doubled(it.pause)) };
-        self.waiting.extend(ids.iter().map(|id| ((*id).to_owned(), waited)));
+        self.waiting.insert(id.to_owned(), waited);
 
         if answer != Answer::Unreachable && before.is_some_and(|before| before.successes < self.successes) {
             return Verdict::Nack { delay_ms: None };
@@ -188,7 +192,7 @@ mod tests {
         let now = flow.not_before;
         assert!(flow.room(now) > 0);
         flow.begin();
-        flow.end(&[id], answer, now)
+        flow.end(&[id], answer, now)[0]
     }
 
     #[test]
@@ -244,6 +248,16 @@ mod tests {
             send(&mut flow, "good", Answer::Delivered);
             assert_eq!(send(&mut flow, "bad", answer) == Verdict::Nack { delay_ms: None }, fails, "{answer:?}");
         }
+    }
+
+    #[test]
+    fn a_record_does_not_fail_with_its_batch() {
+        let mut flow = Flow::new(16, Instant::now());
+        send(&mut flow, "bad", Answer::Broken);
+        send(&mut flow, "good", Answer::Delivered);
+        flow.begin();
+        let verdicts = flow.end(&["bad", "new"], Answer::Broken, flow.not_before);
+        assert!(matches!(verdicts[..], [Verdict::Nack { .. }, Verdict::Postpone { .. }]), "{verdicts:?}");
     }
 
     #[test]

@@ -170,11 +170,11 @@ impl Pusher {
     fn end(&mut self, Sent { jobs, answer, attempt }: Sent) {
         metrics::counter!("tidegate_queue_pushes_total", "outcome" => answer.outcome()).increment(1);
         let ids = Vec::from_iter(jobs.iter().map(|job| job.record.id.as_str()));
-        let verdict = self.flow.end(&ids, answer, Instant::now());
+        let verdicts = self.flow.end(&ids, answer, Instant::now());
         self.is_gone |= answer == Answer::Gone;
 
         let error = (answer != Answer::Delivered).then(|| describe(&attempt));
-        let verdicts = Vec::from_iter(jobs.iter().map(|job| Settle {
+        let verdicts = Vec::from_iter(jobs.iter().zip(verdicts).map(|(job, verdict)| Settle {
             receipt: job.delivery.receipt,
             verdict,
             error: error.clone(),

@@ -54,6 +54,8 @@ struct Task {
     protocol: ProtocolState<Box<Feed>>,
     producing: FuturesUnordered<Producing>,
     working: FuturesUnordered<Working>,
+    /// No quota holds these back, or their leases would end.
+    settling: FuturesUnordered<Working>,
     turns: Turns,
     /// The end of the time for `hello`, then the next ping.
     timer: Pin<Box<Sleep>>,
@@ -79,9 +81,22 @@ pub(crate) async fn serve(
     let protocol = ProtocolState::new();
     let producing = FuturesUnordered::new();
     let working = FuturesUnordered::new();
+    let settling = FuturesUnordered::new();
     let turns = Turns::default();
-    let mut task =
-        Task { wire, settings, gateway, access, id, protocol, producing, working, turns, timer, sending: None };
+    let mut task = Task {
+        wire,
+        settings,
+        gateway,
+        access,
+        id,
+        protocol,
+        producing,
+        working,
+        settling,
+        turns,
+        timer,
+        sending: None,
+    };
     let Err(end) = task.run().await;
     tracing::debug!(request_id = task.id, ?end, "the socket ends");
     // Rare steps are boxed, so that an idle socket does not hold their memory.
@@ -148,6 +163,11 @@ impl Task {
             && let Poll::Ready(Some(answered)) = self.turns.poll_next(context, &self.settings, &mut self.protocol)
         {
             self.answer_transaction(answered);
+        }
+        while self.wire.queued_bytes < ROUND_BYTES
+            && let Poll::Ready(Some(settled)) = self.settling.poll_next_unpin(context)
+        {
+            self.answer_worker(settled);
         }
         if self.access.may_send(context) {
             while self.wire.queued_bytes < ROUND_BYTES
@@ -237,7 +257,7 @@ impl Task {
         self.send_error(None, Some(subscription.number), error);
         match error.code() {
             _ if !self.protocol.subscriptions.is_empty() || !self.producing.is_empty() => Ok(()),
-            _ if !self.working.is_empty() || !self.turns.is_idle() => Ok(()),
+            _ if !self.working.is_empty() || !self.settling.is_empty() || !self.turns.is_idle() => Ok(()),
             code @ ErrorCode::Unauthenticated => Err(SocketEnd::Close(4401, code)),
             code @ ErrorCode::Forbidden => Err(SocketEnd::Close(4403, code)),
             code @ ErrorCode::FencedMemberEpoch => Err(SocketEnd::Close(4409, code)),
@@ -354,8 +374,16 @@ impl Task {
                 self.producing.push(producing);
                 self.protocol.in_flight.extend(id);
             }
-            Request::Receive(frame) => self.work(frame.id, bytes, |worker, state| worker.receive(state, *frame))?,
-            Request::Settle(frame) => self.work(frame.id, bytes, |worker, _| worker.settle(*frame))?,
+            Request::Receive(frame) => {
+                let id = frame.id;
+                self.working.push(self.worker(RequestKind::Ordinary, bytes)?.receive(&self.settings.state, *frame)?);
+                self.protocol.in_flight.insert(id);
+            }
+            Request::Settle(frame) => {
+                let id = frame.id;
+                self.settling.push(self.worker(RequestKind::Ending, bytes)?.settle(*frame)?);
+                self.protocol.in_flight.insert(id);
+            }
             Request::Unsubscribe(frame) => {
                 Box::pin(self.unsubscribe(frame.sub, true)).await?;
                 self.confirm(id, frame.sub);
@@ -367,18 +395,11 @@ impl Task {
         Ok(())
     }
 
-    /// Begins a request of so many bytes to a queue.
-    fn work(
-        &mut self,
-        id: u64,
-        bytes: usize,
-        begin: impl FnOnce(Worker, &ApiState) -> Result<Working, ApiError>,
-    ) -> Result<(), ApiError> {
-        self.access.admit(RequestKind::Ordinary, bytes)?;
+    /// Admits a request of so many bytes to a queue.
+    fn worker(&self, kind: RequestKind, bytes: usize) -> Result<Worker, ApiError> {
+        self.access.admit(kind, bytes)?;
         let SocketSettings { state, is_binary, max_message_bytes, .. } = &self.settings;
-        self.working.push(begin(Worker::new(state, *is_binary, *max_message_bytes, bytes)?, state)?);
-        self.protocol.in_flight.insert(id);
-        Ok(())
+        Worker::new(state, *is_binary, *max_message_bytes, bytes)
     }
 
     fn ack(&mut self, frame: AckFrame) -> Result<(), ApiError> {
@@ -473,6 +494,7 @@ impl Task {
             while let Some(produced) = self.producing.next().await {
                 self.answer_produce(produced);
             }
+            self.working.extend(std::mem::take(&mut self.settling));
             while let Some(worked) = self.working.next().await {
                 self.answer_worker(worked);
             }
@@ -480,6 +502,7 @@ impl Task {
         }
         self.producing.clear();
         self.working.clear();
+        self.settling.clear();
         self.wire.close(end).await;
     }
 

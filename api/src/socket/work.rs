@@ -146,7 +146,10 @@ impl Worker {
             let received = self.gateway.receive(&name, &request, verdicts).await?;
             let gateway = self.gateway.clone();
             let work = Work::Bytes(received.memory.amount());
-            Ok(gateway.compute(work, move || self.messages(id, &received, echo, format)).await??)
+            let unsent = gateway.unsent(&received, &request);
+            let messages = gateway.compute(work, move || self.messages(id, &received, echo, format)).await??;
+            unsent.keep();
+            Ok(messages)
         };
         Ok(answer.map(move |result| Worked { id, result }).boxed())
     }

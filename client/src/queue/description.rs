@@ -41,6 +41,9 @@ pub struct QueueSettings {
     /// The endpoint that gets its records. It is replaced as a whole.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub push: Option<Push>,
+    /// The user whose rights its dead letters and pushes need. Naming another user needs `alter` on the cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub runs_as: Option<String>,
 }
 
 impl QueueSettings {
@@ -96,9 +99,6 @@ pub struct Queue {
     pub signing_secret: Option<String>,
     /// The time of its creation, in ms since 1970.
     pub created_at: i64,
-    /// The user whose rights its dead letters and pushes need.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub runs_as: Option<String>,
     /// Its figures; `None` after a change, and in a list if its coordinator has not answered.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub status: Option<QueueStatus>,

@@ -62,7 +62,9 @@ async fn trim(context: Arc<FetchContext>, Trim { partition, before }: Trim) -> C
 /// What the queues of a topic still need. A queue that does not answer needs all records.
 async fn holds(queues: Option<Queues>, image: Arc<MetadataImage>, topic: Arc<Topic>) -> Holds {
     let reads = |queue: &&Arc<QueueDefinition>| {
-        queue.settings.topics.contains(&topic.name) || queue.settings.dead_letter_topic.as_ref() == Some(&topic.name)
+        queue.settings.topics.contains(&topic.name)
+            || queue.settings.dead_letter_topic.as_ref() == Some(&topic.name)
+            || queue.earlier_dead_letter_topics.contains(&topic.id)
     };
     let ask = async |queue: &Arc<QueueDefinition>| {
         let at = QueueCoordinator::partition_of(&image, queue)?;

@@ -50,7 +50,7 @@ pub use self::queues::positions::{DeadLetters, QueuePosition, SeekTarget};
 pub use self::queues::read::QueueRecord;
 pub use self::queues::settings::{QueueChange, QueueStart};
 pub use self::queues::share::ShareHeartbeat;
-pub use self::queues::work::{Job, ReceiveRequest, Received, Settle};
+pub use self::queues::work::{Job, ReceiveRequest, Received, Settle, Unsent};
 pub use self::read::fetch::FetchRequest;
 pub use self::read::leader::{EpochOffset, LeaderError, LedPartition};
 pub use self::read::partition_read::{PartitionRead, ReadContent, ReadEnds, ReadPosition};

@@ -39,6 +39,9 @@ pub struct QueueDefinition {
     pub settings: QueueSettings,
     /// The keys that sign its pushes, the newest first.
     pub signing_keys: Vec<SigningKey>,
+    /// The existing topics that it has had for its dead letters. They can have redriven records.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub earlier_dead_letter_topics: BTreeSet<TopicId>,
 }
 
 /// The caller that has last changed where the records of a queue go.

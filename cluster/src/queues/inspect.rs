@@ -13,7 +13,7 @@ use super::state::State;
 use super::terms::{Address, LaneId, Mark, SourceIndex, Stage};
 
 /// With more open records, [`State::unfinished`] does not look at each.
-const SORTED_RECORDS_MAX: usize = 4 << 20;
+pub(super) const SORTED_RECORDS_MAX: usize = 4 << 20;
 
 /// Where an open record is. [`Counts`](super::Counts) has the meanings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -264,7 +264,7 @@ async fn interrupted_commands_continue() {
     let url = proxy.url();
     let arguments = ["backup", "create", path, "--server", &url, "--timeout", "300ms"].map(str::to_owned);
     let cut = tokio::task::spawn_blocking(move || process::run(&arguments.each_ref().map(String::as_str)).unwrap());
-    requests(&proxy, 10).await;
+    requests(&proxy, 11).await;
     proxy.set_gone(true).await.unwrap();
     let (code, _, err) = cut.await.unwrap();
     assert_eq!(code, Some(5), "{err}");

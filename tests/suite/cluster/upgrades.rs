@@ -28,12 +28,12 @@ fn a_directory_of_cluster_version_1_is_upgraded_in_place() {
     copy_directory(&fixture("data-directory-1"), &nodes.data(1));
     nodes.start_all().unwrap();
     let (_, plan) = command(&nodes, 1, "cluster upgrade plan");
-    assert!(plan.starts_with("cluster version 1; `tidegate cluster upgrade finalize` raises it to 8"), "{plan}");
+    assert!(plan.starts_with("cluster version 1; `tidegate cluster upgrade finalize` raises it to 9"), "{plan}");
     assert_eq!(call(&nodes, 1, "POST", "/v1/nodes/1/drain", &Value::Null).code(), "cluster-change-refused");
     nodes.start(2).unwrap();
     nodes.logs(2, "run `tidegate cluster upgrade finalize` first").unwrap();
     assert!(
-        command(&nodes, 1, "cluster upgrade finalize").1.starts_with("cluster version 8; there is nothing to finalize")
+        command(&nodes, 1, "cluster upgrade finalize").1.starts_with("cluster version 9; there is nothing to finalize")
     );
     nodes.healthy().unwrap();
     must(
@@ -283,7 +283,8 @@ fn kafkas_clients_wait_for_the_finalized_upgrade() {
 }
 
 /// Commands that need cluster version 9.
-const COMMANDS_OF_VERSION_9: [&str; 3] = [
+const COMMANDS_OF_VERSION_9: [&str; 4] = [
+    "acl add User:a alter_configs group:q",
     "queue create q -t t",
     "cluster config set push.allowed.networks=10.0.0.0/8",
     "topic create held --config queue.hold.ms=1",

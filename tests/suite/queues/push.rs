@@ -5,6 +5,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 use tidegate_tests::endpoint::{Endpoint, Pushed, Reply};
+use tidegate_tests::guarded::Guarded;
 use tidegate_tests::oracle;
 
 use super::{NULL, Queue, fill, header, produce, start, values};
@@ -144,4 +145,25 @@ fn a_denied_listener_sees_no_connection() {
 
     allow("127.0.0.1/32,::1/128");
     assert_eq!(queues[1].must("POST", "/push/test", &NULL)["status"], 307);
+}
+
+/// The path of a URL can be a secret.
+#[test]
+fn the_audit_trail_has_only_the_origin() {
+    let node = start();
+    Queue::create(&node.admin, "q", &json!({"push": {"url": "http://127.0.0.1:9/hidden"}}));
+    let trail = || node.admin.call("GET", "/v1/topics/__audit/partitions/0/records?offset=0", &NULL).unwrap().text();
+    tidegate_tests::wait::until("the event is written", || trail().contains("127.0.0.1:9/"));
+    assert!(!trail().contains("hidden"));
+}
+
+/// Clients know the listener by another port, as behind a mapping of ports.
+#[test]
+fn a_listener_is_denied_at_the_port_that_it_binds() {
+    let advertised = "--set=advertised.listeners=KAFKA://127.0.0.1:9";
+    let node = Guarded::start(&["--set=push.allowed.networks=127.0.0.1/32", advertised]).unwrap();
+    node.admin.must("PUT", "/v1/topics/t", &json!({})).unwrap();
+    let push = json!({"url": format!("http://{}", node.process.kafka_address())});
+    let answer = Queue::named(&node.admin, "q").call("PUT", "", &json!({"topics": ["t"], "push": push}));
+    assert!(answer.text().contains("a listener of the cluster"), "{}", answer.text());
 }

@@ -23,15 +23,19 @@ struct Consumer {
     epoch: i32,
 }
 
+fn join(member: &'static str, topic: &'static str) -> ShareGroupHeartbeatRequest {
+    ShareGroupHeartbeatRequest::default()
+        .with_group_id(GroupId("q".into()))
+        .with_member_id(member.into())
+        .with_subscribed_topic_names(Some(vec![TopicName(topic.into())]))
+}
+
 impl Consumer {
     /// Joins the group `q` for the topic `t`.
     fn join(node: &Guarded, name: &'static str) -> Self {
         let mut client = Client::connect(node.process.kafka_address()).unwrap();
         client.login("admin", &node.admin.token).unwrap();
-        let join = ShareGroupHeartbeatRequest::default()
-            .with_group_id(GroupId("q".into()))
-            .with_member_id(name.into())
-            .with_subscribed_topic_names(Some(vec![TopicName("t".into())]));
+        let join = join(name, "t");
         let assigned = tidegate_tests::wait::poll(tidegate_tests::wait::TIMEOUT, || {
             client.call(1, &join).unwrap().assignment?.topic_partitions.pop()
         });
@@ -111,4 +115,34 @@ fn a_share_group_is_a_new_queue() {
     assert_eq!(Consumer::join(&node, "second").fetch(&[]), [(1, 1)]);
     let described = Queue::named(&node.admin, "q").must("GET", "", &json!(null));
     assert_eq!((&described["max_deliveries"], &described["dead_letter_topic"]), (&json!(5), &json!("")));
+}
+
+/// A topic that the other workers may not read would lock them out.
+#[test]
+fn only_the_owner_adds_topics_by_subscribing() {
+    let node = start();
+    node.admin.must("PUT", "/v1/topics/own", &json!({})).unwrap();
+    Consumer::join(&node, "first");
+
+    let other = node.admin.user("eve", &["allow read group q", "allow read topic *"]).unwrap();
+    let mut client = Client::connect(node.process.kafka_address()).unwrap();
+    client.login("eve", &other.token).unwrap();
+    assert_eq!(client.call(1, &join("eve", "t")).unwrap().error_code, 0);
+    assert_eq!(client.call(1, &join("eve", "own")).unwrap().error_code, Kafka::GroupAuthorizationFailed.code());
+}
+
+/// No consumer can be given a record of a topic that is gone, so the record fails and dies again.
+#[test]
+fn a_redriven_record_without_its_topic_fails() {
+    let node = start();
+    node.admin.must("PUT", "/v1/topics/old", &json!({})).unwrap();
+    node.admin.must("POST", "/v1/topics/old/records", &json!({"records": [{"value": 1}]})).unwrap();
+    let queue = Queue::create(&node.admin, "q", &json!({"topics": ["t", "old"], "max_deliveries": 1}));
+    queue.settle("reject", &queue.next());
+    queue.until(&json!({"dead": 1}));
+    node.admin.must("DELETE", "/v1/topics/old", &json!(null)).unwrap();
+
+    queue.must("POST", "/redrive", &json!({}));
+    assert!(Consumer::join(&node, "first").call(&[], 30_000).acquired_records.is_empty());
+    queue.until(&json!({"totals/dead": 2}));
 }

@@ -6,6 +6,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tidegate_client::queue::{Outcome, QueueSettings, Receive, Verdict};
 use tidegate_client::{Client, NewRecord, NewTopic, Step, TransactionOptions};
+use tidegate_tests::guarded::Guarded;
 use tidegate_tests::http::Request;
 use tidegate_tests::process::Process;
 use tidegate_tests::proxy::{Faults, Proxy};
@@ -117,19 +118,53 @@ fn a_repeated_receive_gets_its_lease() {
     assert_eq!(ask(&mut socket, &frame, "jobs")["records"], first["records"]);
 }
 
-/// A client repeats a receive whose first connection is still open. Neither attempt takes a record from the other.
+/// A client repeats a receive whose first connection is still open. Neither attempt takes a record from the other, and
+/// the records that fit into no answer go back.
 #[test]
 fn attempts_of_a_receive_wait_together() {
     let node = start();
     let queue = Queue::create(&node.admin, "q", &json!({}));
-    let request = Request::json("/v1/queues/q/receive", "{}").header("idempotency-key", "once");
+    let body = r#"{"max_records":10,"max_bytes":1}"#;
+    let request = Request::json("/v1/queues/q/receive", body).header("idempotency-key", "once");
     let answers = std::thread::scope(|scope| {
         let attempts = [(); 2].map(|()| scope.spawn(|| node.admin.send(request.clone()).unwrap().json()));
         queue.until(&json!({"waiting_workers": 2}));
-        fill(&node.admin, 1);
+        fill(&node.admin, 3);
         attempts.map(|attempt| attempt.join().unwrap())
     });
     assert!(answers[0] == answers[1] && answers[0]["records"][0]["value"] == 0, "{answers:?}");
+    queue.until(&json!({"leased": 1, "ready": 2}));
+}
+
+/// The records fit into the caller's share of the memory, and their JSON does not.
+#[test]
+fn records_without_an_answer_go_back() {
+    let node = Guarded::start(&["--set=limit.body.bytes=2097152", "--set=limit.in.flight.bytes=4194304"]).unwrap();
+    node.admin.must("PUT", "/v1/topics/t", &json!({"partitions": 1})).unwrap();
+    let queue = Queue::create(&node.admin, "q", &json!({}));
+    (0..5).for_each(|_| produce(&node.admin, &json!([{"text": "x".repeat(500_000)}])));
+    queue.until(&json!({"ready": 5}));
+
+    assert_eq!(queue.call("POST", "/receive", &json!({"max_records": 5, "max_bytes": 3_000_000})).code(), "overloaded");
+    queue.until(&json!({"ready": 5}));
+}
+
+/// A used quota holds back records, but not the verdicts on those that a worker has.
+#[test]
+fn a_quota_delays_no_verdict() {
+    let node = start();
+    let queue = Queue::create(&node.admin, "q", &json!({}));
+    produce(&node.admin, &json!([{"text": "x".repeat(30_000)}]));
+    let worker = node.admin.user("ann", &["allow read group q", "allow read topic t"]).unwrap();
+    let quota = json!({"principal": "User:ann", "rate": {"bytes_out_per_second": 400}});
+    node.admin.must("PUT", "/v1/security/quotas", &quota).unwrap();
+
+    let mut socket = worker.socket().unwrap();
+    let jobs = ask(&mut socket, &json!({"op": "receive", "id": 1, "queue": "q", "max_records": 2}), "jobs");
+    let frame = json!({"op": "settle", "id": 2, "queue": "q", "extend": [{"receipt": jobs["records"][0]["receipt"]}]});
+    assert_eq!(ask(&mut socket, &frame, "settled")["results"][0]["outcome"], "ok");
+    assert_eq!(Queue::named(&worker, "q").settle("ack", &jobs["records"][0]), "ok");
+    queue.until(&json!({"totals/acknowledged": 1}));
 }
 
 /// A receive that waits holds up no other frame of its socket.

@@ -343,6 +343,8 @@ fn is_awaited_by_others(key: ApiKey) -> bool {
             | OffsetCommit
             | TxnOffsetCommit
             | EndTxn
+            | ShareGroupHeartbeat
+            | ShareAcknowledge
     )
 }
 

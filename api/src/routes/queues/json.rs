@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use tidegate_cluster::queues::{End, OnExpiry, Order, Push, PushAttempt, PushFormat, QueueDefinition, QueueSettings};
 use tidegate_cluster::security::{Operation, Resource};
-use tidegate_cluster::{Gateway, PeekedRecord, QueueChange, QueueDescription, QueueFigures, QueueStart};
+use tidegate_cluster::{Gateway, PeekedRecord, Principal, QueueChange, QueueDescription, QueueFigures, QueueStart};
 use tidegate_types::{Timestamp, TopicName};
 use utoipa::ToSchema;
 
@@ -52,6 +52,10 @@ pub(super) struct QueueSettingsRequest {
     paused: Option<bool>,
     #[schema(value_type = PushRequest, required = false)]
     push: Option<PushRequest>,
+    /// The user whose rights its dead letters and pushes need, such as `User:shop`. Another user than the caller needs
+    /// `alter` on the cluster. It is not compared with an existing queue.
+    #[schema(nullable = false)]
+    runs_as: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, Deserialize)]
@@ -103,6 +107,12 @@ struct PushRequest {
 /// 422 `validation-failed`.
 pub(super) fn read_topic(pointer: &str, name: &str) -> Result<TopicName, ApiError> {
     TopicName::new(name).map_err(|error| ApiError::invalid(pointer, "topic-name", error.to_string()))
+}
+
+fn read_user(text: &str) -> Result<Principal, ApiError> {
+    let user =
+        text.strip_prefix("User:").and_then(|_| Principal::parse(text)).filter(|user| *user != Principal::ANY_USER);
+    user.ok_or_else(|| ApiError::invalid("/runs_as", "principal", "it must be a user, such as User:shop"))
 }
 
 /// `None` if the request names no start. `pointer` is that of the timestamp.
@@ -165,6 +175,7 @@ impl QueueSettingsRequest {
             is_paused: self.paused,
             dead_letter_topic,
             push: push.map(Some),
+            runs_as: self.runs_as.as_deref().map(read_user).transpose()?,
         })
     }
 }

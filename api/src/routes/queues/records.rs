@@ -135,7 +135,7 @@ struct SeekQueue {
     topic: Option<String>,
     /// In these partitions, as `getQueuePositions` returns them. Finished dead letters are discarded.
     #[schema(nullable = false)]
-    positions: Option<Vec<SeekPosition>>,
+    positions: Option<Vec<QueueSeekPosition>>,
 }
 
 /// The positions of a queue.
@@ -159,13 +159,13 @@ struct QueuePartitionPosition {
     #[schema(value_type = u64, maximum = 9_007_199_254_740_991_i64)]
     next_offset: u64,
     /// The earlier offsets that are not finished, ascending.
-    open: Vec<OffsetRange>,
+    open: Vec<QueueOffsetRange>,
 }
 
 /// Consecutive offsets.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"start": 17, "end": 19}))]
-struct OffsetRange {
+struct QueueOffsetRange {
     /// The first one.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     start: u64,
@@ -177,7 +177,7 @@ struct OffsetRange {
 /// Where a queue goes on in a partition.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"topic": "orders", "partition": 0, "next_offset": 1042, "open": [{"start": 17, "end": 19}]}))]
-struct SeekPosition {
+struct QueueSeekPosition {
     /// The topic.
     topic: String,
     /// The partition.
@@ -188,13 +188,13 @@ struct SeekPosition {
     next_offset: u64,
     /// The earlier offsets that are delivered too, ascending.
     #[serde(default)]
-    open: Vec<SeekRange>,
+    open: Vec<QueueSeekRange>,
 }
 
 /// Consecutive offsets that are delivered.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"start": 17, "end": 19}))]
-struct SeekRange {
+struct QueueSeekRange {
     /// The first one.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     start: u64,
@@ -323,7 +323,7 @@ async fn get_queue_positions(state: ApiState, path: QueuePath, _: Query<NoParame
         topic: at.topic.into(),
         partition: at.partition,
         next_offset: next_offset.get(),
-        open: open.into_iter().map(|it| OffsetRange { start: it.start.get(), end: it.end.get() }).collect(),
+        open: open.into_iter().map(|it| QueueOffsetRange { start: it.start.get(), end: it.end.get() }).collect(),
     });
     Ok(JsonBody(QueuePositions { positions: positions.collect() }).into_response())
 }
@@ -354,7 +354,7 @@ async fn seek_queue(
     Ok(StatusCode::NO_CONTENT)
 }
 
-fn read_position(given: SeekPosition) -> Result<QueuePosition, ApiError> {
+fn read_position(given: QueueSeekPosition) -> Result<QueuePosition, ApiError> {
     let too_large = || ApiError::invalid("/positions", "out-of-range", "offsets lie below 2^53");
     let offset = |number| Offset::new(number).ok_or_else(too_large);
     Ok(QueuePosition {

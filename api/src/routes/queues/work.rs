@@ -135,6 +135,7 @@ async fn receive_records(
     let echo = Echo::of(&verdicts);
     let received = gateway.receive(&path.queue, &request, verdicts).await?;
 
+    let unsent = gateway.unsent(&received, &request);
     let own = gateway.clone();
     let work = Work::Bytes(received.memory.amount());
     let write = move || {
@@ -146,7 +147,9 @@ async fn receive_records(
         let rest = ReceivedRecords { records: Vec::new(), lease_ms: received.lease_ms, results };
         Ok::<_, Error>(writer.finish(&further_fields(&rest)))
     };
-    Ok((body.ignored, json_response(gateway.compute(work, write).await??)).into_response())
+    let json = gateway.compute(work, write).await??;
+    unsent.keep();
+    Ok((body.ignored, json_response(json)).into_response())
 }
 
 /// A response with this JSON, which the permit counts.

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 use tidegate_client::backup::{HistoryPartition, TopicHistory};
-use tidegate_client::{Client, PartitionDescription, TopicDescription};
+use tidegate_client::{Client, PartitionDescription, TopicDescription, TopicSummary};
 use tidegate_types::time::SystemClock;
 use tidegate_types::{Clock, ErrorCode};
 use tokio::time::{Instant, sleep};
@@ -122,7 +122,7 @@ pub(super) async fn run(
     run.download.progress.end();
     // The next run continues from here. If this fails too, the first failure is reported.
     let copied = copied.inspect_err(|_| drop(run.download.save()))?;
-    run.save_queues();
+    run.save_queues(&topics, &copied);
     run.download.backup.finished_at = Some(now());
     folder.finish(&run.download.backup)?;
 
@@ -184,14 +184,30 @@ impl Run<'_> {
         }
     }
 
-    /// Replaces the queues of the last run, after the records that they have finished are copied.
-    fn save_queues(&mut self) {
-        let Some(mut queues) = self.queues.take() else { return };
-        queues.retain(|_, queue| queue.topics().any(|topic| self.download.backup.topics.contains_key(topic)));
-        for (name, _) in queues.extract_if(.., |_, queue| queue.lacks_url()) {
-            self.leave_out(format!("the queue {name}, because the caller lacks describe_configs on it"));
+    /// Saves the queues whose topics this run has `copied`. The others keep the positions that fit their older copies.
+    fn save_queues(&mut self, existing: &[TopicSummary], copied: &[TopicResult]) {
+        let Some(queues) = self.queues.take() else { return };
+        let exists = |name: &String| existing.iter().any(|topic| topic.name == *name);
+        let is_copied = |name: &String| copied.iter().any(|it| it.topic == *name);
+        self.download.backup.queues.retain(|name, _| queues.contains_key(name));
+
+        for (name, mut queue) in queues {
+            queue.settings.topics.iter_mut().for_each(|topics| topics.retain(exists));
+            if !queue.topics().any(is_copied) {
+                continue;
+            }
+            let mut needed = queue.topics().chain(&queue.settings.dead_letter_topic).filter(|topic| exists(topic));
+            let reason = match needed.find(|topic| !is_copied(topic)) {
+                Some(topic) => format!("the topic {topic} was not copied"),
+                None if queue.lacks_url() => "the caller lacks describe_configs on it".to_owned(),
+                None => {
+                    drop(needed);
+                    self.download.backup.queues.insert(name, queue);
+                    continue;
+                }
+            };
+            self.leave_out(format!("the latest state of queue {name}, because {reason}"));
         }
-        self.download.backup.queues = queues;
     }
 
     /// Warns of something that is missing. A restore names it again.

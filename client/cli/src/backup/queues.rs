@@ -8,7 +8,7 @@ use tidegate_client::Client;
 use tidegate_client::queue::{OffsetRange, Queue, QueuePosition, QueueSeek, QueueSettings, QueueTotals};
 use tidegate_types::ErrorCode;
 
-use super::manifest::{Backup, QueueBackup};
+use super::manifest::{Backup, Openness, QueueBackup};
 use super::retry::{RetryLimit, unless};
 use crate::failure::Failure;
 use crate::terminal::output::Output;
@@ -37,28 +37,50 @@ impl QueueBackup {
     }
 }
 
-/// Restores the queues of some topics, which are open.
+/// Restores the queues of some topics.
 pub(super) struct QueueRestore<'r> {
     pub(super) client: &'r Client,
     pub(super) retry: RetryLimit<'r>,
     pub(super) output: &'r Output,
     pub(super) backup: &'r Backup,
     /// The topics that are restored under their own names.
-    pub(super) topics: &'r [&'r str],
+    pub(super) topics: Vec<&'r str>,
 }
 
-impl QueueRestore<'_> {
-    /// A queue that fails does not stop the others.
-    pub(super) async fn run(&self) -> Result<(), Failure> {
-        let mut result = Ok(());
+/// The queues that wait for their positions.
+pub(super) struct Reserved<'r> {
+    queues: Vec<(&'r String, &'r QueueBackup)>,
+    /// The first failure. It does not stop the other queues.
+    result: Result<(), Failure>,
+}
+
+impl<'r> QueueRestore<'r> {
+    /// Creates the queues while their topics are closed, so that no worker creates one that begins elsewhere. They are
+    /// paused, and read nothing.
+    pub(super) async fn reserve(&self) -> Reserved<'r> {
+        let mut reserved = Reserved { queues: Vec::new(), result: Ok(()) };
         for (name, saved) in &self.backup.queues {
-            match saved.topics().find(|topic| !self.has(topic)) {
-                Some(topic) => self.leave_out(&format!("the queue {name}, because it reads the topic {topic}")),
-                None => {
-                    let restored = self.queue(name, saved).await;
-                    result = result.and(restored.inspect_err(|_| self.leave_out(&format!("the queue {name}"))));
+            if let Some(topic) = saved.topics().find(|topic| !self.has(topic)) {
+                self.leave_out(&format!("the queue {name}, because it reads the topic {topic}"));
+                continue;
+            }
+            match self.create(name, saved).await {
+                Ok(true) => reserved.queues.push((name, saved)),
+                Ok(false) => self.leave_out(&format!("the queue {name}, because one of that name is in use")),
+                Err(failure) => {
+                    self.leave_out(&format!("the queue {name}"));
+                    reserved.result = reserved.result.and(Err(failure));
                 }
             }
+        }
+        reserved
+    }
+
+    /// Gives the queues their positions when their topics are open, and resumes them.
+    pub(super) async fn finish(&self, Reserved { queues, mut result }: Reserved<'_>) -> Result<(), Failure> {
+        for (name, saved) in queues {
+            let restored = self.position(name, saved).await;
+            result = result.and(restored.inspect_err(|_| self.leave_out(&format!("the positions of queue {name}"))));
         }
         result
     }
@@ -71,39 +93,49 @@ impl QueueRestore<'_> {
         self.output.warning(&format!("not restored: {what}"));
     }
 
-    /// The queue is paused until it has its positions, so it reads and delivers nothing before.
-    async fn queue(&self, name: &str, saved: &QueueBackup) -> Result<(), Failure> {
-        let Self { client, retry, output, .. } = *self;
+    /// Returns false if the name is in use.
+    async fn create(&self, name: &str, saved: &QueueBackup) -> Result<bool, Failure> {
+        let Self { client, retry, .. } = *self;
         let present = retry.call(async || client.describe_queue(name).await).await;
-        match unless(&[ErrorCode::QueueNotFound], present)? {
-            Some(queue) if !is_unused(&queue, saved) => {
-                output.note(&format!("queue {name} exists, and stays as it is"));
-                return Ok(());
-            }
-            _ => {}
+        if unless(&[ErrorCode::QueueNotFound], present)?.is_some_and(|queue| !is_unused(&queue, saved)) {
+            return Ok(false);
         }
-
         let paused = QueueSettings { paused: Some(true), ..saved.settings.clone() };
-        retry.call(async || client.ensure_queue(name, &paused).await).await?;
+        retry.call(async || client.ensure_queue(name, &paused).await).await.map(|_| true)
+    }
+
+    async fn position(&self, name: &str, saved: &QueueBackup) -> Result<(), Failure> {
+        let Self { client, retry, output, backup, .. } = *self;
         let wanted = Vec::from_iter(saved.positions.iter().filter_map(|position| self.within_backup(position)));
         let seek = QueueSeek::Positions(wanted.clone());
         retry.call(async || client.seek_queue(name, &seek, None).await).await?;
         self.name_deleted(name, &wanted).await?;
 
-        if saved.settings.push.is_some() {
+        let QueueSettings { dead_letter_topic, push, runs_as, paused, .. } = &saved.settings;
+        let dead_letter_topic = dead_letter_topic.as_ref().filter(|topic| !topic.is_empty());
+        if let Some(topic) = dead_letter_topic.filter(|topic| !self.has(topic)) {
+            self.leave_out(&format!("the dead letters of queue {name}, because they are in the topic {topic}"));
+        }
+
+        if push.is_some() {
             output.warning(&format!(
                 "queue {name} is paused, because a backup has no signing secret: give its endpoint the one of \
                  `tidegate queue rotate-secret {name}`, and run `tidegate queue resume {name}`"
             ));
-            return Ok(());
+        } else if runs_as.is_none() && dead_letter_topic.is_some() && backup.access == Some(Openness::Closed) {
+            output.warning(&format!(
+                "queue {name} is paused, because the backup lacks its user: after `tidegate queue resume {name}` it \
+                 writes dead letters with your rights"
+            ));
+        } else {
+            let resumed = QueueSettings { paused: *paused, ..QueueSettings::default() };
+            retry.call(async || client.alter_queue(name, &resumed).await).await?;
+            output.note(&format!("queue {name} is restored"));
         }
-        let resumed = QueueSettings { paused: saved.settings.paused, ..QueueSettings::default() };
-        retry.call(async || client.alter_queue(name, &resumed).await).await?;
-        output.note(&format!("queue {name} is restored"));
         Ok(())
     }
 
-    /// A later run can have saved the queue without one of its topics.
+    /// `None` for a partition that is not restored.
     fn within_backup(&self, position: &QueuePosition) -> Option<QueuePosition> {
         let topic = self.backup.topics.get(&position.topic).filter(|_| self.has(&position.topic))?;
         let end = topic.partitions.get(position.partition as usize)?.end_offset;
@@ -112,7 +144,7 @@ impl QueueRestore<'_> {
         Some(QueuePosition { next_offset: position.next_offset.min(end), open, ..position.clone() })
     }
 
-    /// Names the unfinished records that retention has deleted before the queue could hold them.
+    /// Names the unfinished records that the backup lacks.
     async fn name_deleted(&self, name: &str, wanted: &[QueuePosition]) -> Result<(), Failure> {
         let first = |position: &QueuePosition| position.open.first().map_or(position.next_offset, |range| range.start);
         let present = self.retry.call(async || self.client.queue_positions(name).await).await?;

@@ -1,7 +1,7 @@
 //! `backup restore`. Each step can be repeated, so the same command continues an interrupted restore.
 //!
 //! ```text
-//!   check all ─> close the topics ─> accounts, configs ─> records ─> offsets of groups ─> open the topics ─> queues
+//!   check all ─> close the topics ─> accounts, configs ─> records ─> groups, queues ─> open the topics ─> seek
 //! ```
 
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use super::accounts::{self, AccountOptions};
 use super::folder::Folder;
 use super::groups::OffsetRestore;
 use super::manifest::{Backup, Openness, partition_name};
-use super::queues::QueueRestore;
+use super::queues::{QueueRestore, Reserved};
 use super::retry::{RetryLimit, unless};
 use super::selection::{brokers, matching};
 use super::upload::{Target, Upload};
@@ -110,18 +110,17 @@ pub(super) async fn run(
     let mut plans = run.plan(targets, |name| known.iter().any(|known| known.name == name)).await?;
 
     let is_alone = is_whole && known.iter().all(|topic| topic.internal || names.contains(&topic.name));
-    let restored = run.carry_out(&mut plans, export.as_ref(), is_alone).await;
+    let topics = names.iter().map(String::as_str).filter(|name| new_name.is_none_or(|new| new == *name)).collect();
+    let queues = QueueRestore { client, retry, output, backup, topics };
+    let restored = run.carry_out(&mut plans, export.as_ref(), &queues, is_alone).await;
     run.upload.progress.end();
     if restored.is_err() && plans.iter().any(|plan| plan.is_closed) {
         output.note("the restore is not complete, and its topics stay closed; the same command continues it");
     }
-    show(&restored?, output)?;
-
-    let kept_names = plans.iter().filter(|plan| plan.target.from == plan.target.name);
-    let topics = &Vec::from_iter(kept_names.map(|plan| plan.target.name));
-    let queues = QueueRestore { client, retry, output, backup, topics }.run().await;
+    let (restored, reserved) = restored?;
+    show(&restored, output)?;
     run.name_missing(&plans);
-    queues
+    queues.finish(reserved).await
 }
 
 /// Reads all files, so that a damaged backup is refused before anything is written.
@@ -250,12 +249,13 @@ impl Run<'_> {
     }
 
     /// With `is_alone`, the cluster has no other topics than those of the backup.
-    async fn carry_out(
+    async fn carry_out<'q>(
         &mut self,
         plans: &mut [Plan<'_>],
         export: Option<&AccountExport>,
+        queues: &QueueRestore<'q>,
         is_alone: bool,
-    ) -> Result<Vec<Restored>, Failure> {
+    ) -> Result<(Vec<Restored>, Reserved<'q>), Failure> {
         let Self { client, retry, output, .. } = *self;
         for plan in plans.iter_mut().filter(|plan| plan.found != Found::All) {
             plan.is_closed = self.close(plan).await?;
@@ -274,11 +274,12 @@ impl Run<'_> {
         for plan in &*plans {
             restored.push(self.fill(plan).await?);
         }
+        let reserved = queues.reserve().await;
         for plan in plans.iter().filter(|plan| plan.is_closed) {
             let history = history::of(plan.target.backup);
             retry.call(async || client.finish_restore(plan.target.name, &history).await).await?;
         }
-        Ok(restored)
+        Ok((restored, reserved))
     }
 
     /// Creates a topic if it is missing. Returns whether it is closed; an older cluster cannot do that.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tidegate_client::Record;
 use tidegate_client::queue::{LongKey, PeekedRecord, PushAttempt, Queue, QueueSettings, QueueStatus, QueueTotals};
+use tidegate_types::amount;
 
 use crate::failure::Failure;
 use crate::security::words::{listed, safe};
@@ -50,8 +51,10 @@ pub(super) fn describe(queue: &Queue, output: &Output) -> Result<(), Failure> {
     output.named(&safe(&queue.name), queue, |look| {
         let status = queue.status.clone().unwrap_or_default();
         let paused = if queue.settings.paused == Some(true) { ": paused" } else { "" };
-        let facts =
-            settings(&queue.settings).into_iter().chain([("runs as", queue.runs_as.clone())]).chain(figures(&status));
+        let facts = settings(&queue.settings)
+            .into_iter()
+            .chain([("runs as", queue.settings.runs_as.clone())])
+            .chain(figures(&status));
         let stalls = status
             .stalls
             .iter()
@@ -68,7 +71,7 @@ pub(super) fn describe(queue: &Queue, output: &Output) -> Result<(), Failure> {
 }
 
 fn settings(settings: &QueueSettings) -> [(&'static str, Option<String>); 8] {
-    let time = |millis: Option<u64>| took(Duration::from_millis(millis.unwrap_or(0)));
+    let time = |millis: Option<u64>| amount::millis(millis.unwrap_or(0).cast_signed());
     let backoff = settings.backoff.clone().unwrap_or_default();
     let factor = backoff.factor.unwrap_or(1.0);
     let deliveries =

@@ -8,7 +8,7 @@ const FIRST: PartitionIndex = PartitionIndex::new(0);
 const KEYS: u64 = 7;
 
 /// A topic with small segments that is compacted whenever it has uncompacted records.
-async fn compacted(node: &Node, name: &str) -> Arc<Topic> {
+pub(super) async fn compacted(node: &Node, name: &str) -> Arc<Topic> {
     let config =
         [("cleanup.policy", "compact,delete"), ("segment.bytes", "1048576"), ("min.cleanable.dirty.ratio", "0")];
     node.topic(name, &config).await
@@ -22,7 +22,7 @@ async fn put(node: &Node, topic: &Topic, n: u64) -> Result<u64, ProduceError> {
     Ok(node.append(topic, FIRST, &[record], Acks::All)?.wait(LONG).await?.base_offset.get())
 }
 
-async fn fill(node: &Node, topic: &Topic, records: std::ops::Range<u64>) {
+pub(super) async fn fill(node: &Node, topic: &Topic, records: std::ops::Range<u64>) {
     for n in records {
         assert_eq!(put(node, topic, n).await.unwrap(), n);
     }

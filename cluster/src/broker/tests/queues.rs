@@ -5,8 +5,11 @@ use tidegate_types::record::Header;
 use tidegate_types::record::schedule;
 
 use super::*;
-use crate::queues::{End, Outcome, Verdict};
-use crate::{Job, NewRecord, QueueChange, QueueFigures, ReceiveRequest, Settle};
+use crate::coordinator::{Answer, StateMachine as _, Step};
+use crate::queues::host::QueueCoordinator;
+use crate::queues::host::calls::{Ask, Call, Findings, QueueCall, Reply};
+use crate::queues::{DeadLetterChoice, End, Outcome, Priority, Scan, ScannedRecord, SourceIndex, Verdict};
+use crate::{DeadLetters, Job, NewRecord, QueueChange, QueueFigures, ReceiveRequest, Settle};
 
 const FIRST: PartitionIndex = PartitionIndex::new(0);
 const HOUR_MS: u64 = 3_600_000;
@@ -30,7 +33,11 @@ impl Node {
     }
 
     async fn acknowledge(&self, job: &Job) -> Outcome {
-        let verdict = Settle { receipt: job.receipt.clone(), verdict: Verdict::Ack, error: None };
+        self.settle(job, Verdict::Ack).await
+    }
+
+    async fn settle(&self, job: &Job, verdict: Verdict) -> Outcome {
+        let verdict = Settle { receipt: job.receipt.clone(), verdict, error: None };
         self.gateway.settle(&name(), vec![verdict]).await.unwrap()[0]
     }
 
@@ -119,4 +126,159 @@ async fn retention_waits_for_open_records() {
     let figures = node.figures_when(|figures| figures.dead == 1).await;
     assert_eq!((figures.totals[&End::Acknowledged], figures.totals[&End::Lost]), (9, 1));
     node.stop().await;
+}
+
+/// Retention also waits for the redriven records of a topic that has had the dead letters before.
+#[tokio::test(flavor = "multi_thread")]
+async fn retention_waits_for_an_earlier_dead_letter_topic() {
+    let node = Node::start(Faulty::new()).await;
+    let topic = node.topic("t", &[]).await;
+    let letters = node.topic("q.dlq", &[("retention.ms", "3600000")]).await;
+    node.queue(&topic).await;
+    node.produce(&topic, &["0"]).await.unwrap();
+    node.settle(&node.receive().await, Verdict::Reject).await;
+    node.figures_when(|figures| figures.dead == 1 && figures.counts.dying == 0).await;
+
+    node.gateway.choose_dead_letters(&name(), &DeadLetters::Before(None), DeadLetterChoice::Redrive).await.unwrap();
+    node.gateway
+        .alter_queue(&name(), &QueueChange { dead_letter_topic: Some(None), ..Default::default() })
+        .await
+        .unwrap();
+    node.clock.pass(2 * HOUR_MS);
+    node.broker.inner.partitions.apply_retention().await;
+    assert_eq!(node.gateway.offsets(&letters, FIRST, None).await.unwrap().earliest.get(), 0);
+    node.stop().await;
+}
+
+/// A dying record that cannot be copied is reported as lost.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_record_does_not_stay_dying() {
+    let node = Node::start(Faulty::new()).await;
+    let topic = node.topic("t", &[("segment.bytes", "1048576")]).await;
+    node.queue(&topic).await;
+    let value = "v".repeat(600 << 10);
+    for _ in 0..2 {
+        node.produce(&topic, &[&value]).await.unwrap();
+    }
+    let job = node.receive().await;
+    node.figures_when(|figures| figures.unread == 0).await;
+
+    // The next start has no copy in memory.
+    let node = node.crash(Crash::LoseAll).await;
+    node.disk.flip_bit(Path::new("/data/t-0/00000000000000000000.log"), 500_000, 3).unwrap();
+    tokio::spawn(node.gateway.clone().run_queues());
+    node.settle(&job, Verdict::Reject).await;
+    node.figures_when(|figures| figures.totals.get(&End::Lost) == Some(&1) && figures.dead == 1).await;
+    node.stop().await;
+}
+
+/// Records that compaction has removed are counted. A receive does not go through all of them after its time.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_receive_ends_among_compacted_records() {
+    let node = Node::start(Faulty::new()).await;
+    let topic = compact::compacted(&node, "t").await;
+    node.queue(&topic).await;
+    compact::fill(&node, &topic, 0..120).await;
+    node.figures_when(|figures| figures.unread == 0).await;
+    node.broker.compact_all().await;
+
+    let node = node.crash(Crash::LoseAll).await;
+    let received = node.gateway.receive(&name(), &ReceiveRequest::new("w"), Vec::new()).await.unwrap();
+    assert_eq!(received.jobs.len(), 0);
+    let first = node.receive().await.record.record.get().offset.get();
+    assert_eq!(node.figures_when(|_| true).await.totals[&End::Compacted], first);
+    node.stop().await;
+}
+
+/// The machine of a coordinator, whose steps a test makes itself.
+struct Machine {
+    machine: QueueCoordinator,
+    step: Step<<QueueCoordinator as crate::coordinator::StateMachine>::Record>,
+    id: crate::metadata::queue::QueueId,
+}
+
+impl Machine {
+    /// It has a queue with so many records.
+    async fn with(records: u64) -> Self {
+        let node = Node::start(Faulty::new()).await;
+        node.queue(&*node.topic("t", &[]).await).await;
+        let image = node.broker.metadata().image;
+        let step = Step { now: tokio::time::Instant::now(), wall: node.clock.wall(), records: Vec::new() };
+        node.stop().await;
+
+        let machine = QueueCoordinator::leading(PartitionIndex::new(name().partition(16)), Default::default());
+        let mut own = Self { machine, step, id: image.queues[&name()].id };
+        own.machine.begin(image, &mut own.step);
+
+        let offset = |number| Offset::new(number).unwrap();
+        let record = |at| ScannedRecord {
+            offset: offset(at),
+            key: None,
+            priority: Priority::DEFAULT,
+            due: (at > 0).then_some(tidegate_types::Timestamp::from_millis(1 << 50)),
+            expires: None,
+            dies_of: None,
+        };
+        let scan = |generation, scans| {
+            let findings = Findings { scans, ..Findings::default() };
+            QueueCall::Scan { generation, findings, paused: Vec::new(), wait: Duration::ZERO }
+        };
+        let Ok(Answer::Now(Reply::Scan(Some(plan)))) = own.call(scan(None, Vec::new())) else { panic!("no plan") };
+        let offsets = offset(0)..offset(records);
+        let all = Scan {
+            source: SourceIndex(0),
+            offsets,
+            epoch: Default::default(),
+            records: (0..records).map(record).collect(),
+        };
+        own.call(scan(Some(plan.generation), vec![all])).map(drop).unwrap();
+        own
+    }
+
+    /// One step with one call, during which other calls keep waiting.
+    fn call(&mut self, call: QueueCall) -> Result<Answer<Reply>, Error> {
+        let answer = self.machine.answer(Call::Queue { id: self.id, call: Box::new(call) }, &mut self.step);
+        self.machine.finish(&mut self.step);
+        self.machine.take_effects();
+        answer
+    }
+
+    fn leased(&mut self) -> usize {
+        let Ok(Answer::Now(Reply::Describe(description))) = self.call(QueueCall::Describe) else {
+            panic!("no figures")
+        };
+        description.summary.counts.leased
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leases_end_while_calls_keep_coming() {
+    let mut machine = Machine::with(1).await;
+    let ask = Ask {
+        holder: "w".into(),
+        request: 1,
+        max_records: 1,
+        per_key: 1,
+        lease_ms: 100,
+        isolates_failures: false,
+        partitions: None,
+        wait: Duration::ZERO,
+    };
+    let _waiting = machine.call(QueueCall::Work { settlements: Vec::new(), ask: Some(ask) }).unwrap();
+    assert_eq!(machine.leased(), 1);
+
+    machine.step.now += Duration::from_secs(2);
+    machine.leased();
+    assert_eq!(machine.leased(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn looks_at_a_large_queue_leave_time_for_workers() {
+    let mut machine = Machine::with(40_000).await;
+    let answered = (0..1_000).take_while(|_| machine.call(QueueCall::Unfinished { most: 1 }).is_ok()).count();
+    assert!((2..200).contains(&answered), "{answered}");
+    assert_eq!(machine.leased(), 0);
+
+    machine.step.now += Duration::from_secs(1);
+    assert!(machine.call(QueueCall::Unfinished { most: 1 }).is_ok());
 }

@@ -1,6 +1,6 @@
 //! Creating, changing and deleting queues.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +19,7 @@ use crate::metadata::command::{Command, CommandRejection};
 use crate::metadata::queue::{QueueDefinition, QueueId, QueueSettings, RunsAs, SigningKey, Start};
 use crate::metadata::version;
 use crate::queues::host::QueueCoordinator;
+use crate::security::principal::Principal;
 use crate::security::{Operation, Resource};
 
 /// The attempts of a change that other changes overtake.
@@ -94,6 +95,7 @@ impl Gateway {
             starts: BTreeMap::new(),
             settings,
             signing_keys: Vec::new(),
+            earlier_dead_letter_topics: BTreeSet::new(),
         };
         self.put_queue(queue, None, change).await
     }
@@ -182,20 +184,26 @@ impl Gateway {
         }
 
         // A caller that names the same endpoint again takes it over, for example from a user who is gone.
-        let has_destination = change.dead_letter_topic.is_some() || change.push.is_some();
-        let sends_elsewhere = settings.dead_letter_topic.is_some() || settings.push.is_some();
+        let has_destination = matches!(change.dead_letter_topic, Some(Some(_))) || matches!(change.push, Some(Some(_)));
         let is_new_topic = |topic: &&TopicName| before.is_none_or(|before| !before.topics.contains(*topic));
         self.authorize_reading(settings.topics.iter().filter(is_new_topic).map(TopicName::as_str))?;
-        let takes_over = before.is_none() || (has_destination && sends_elsewhere);
+        let takes_over = before.is_none() || change.runs_as.is_some() || has_destination;
         if takes_over {
             self.authorize_reading(settings.topics.iter().map(TopicName::as_str))?;
-            queue.runs_as = self.runs_as();
+            queue.runs_as = self.runs_as(change.runs_as.as_ref())?;
         }
 
         let image = self.metadata().image;
         let current = Vec::from_iter(settings.topics.iter().filter_map(|name| Some(image.topic(name.as_str())?.id)));
         queue.starts.retain(|topic, _| current.contains(topic));
-        queue.starts.extend(self.starts_in(settings.topics.iter().filter(is_new_topic), change.from).await?);
+        let added = settings.topics.iter().filter(is_new_topic);
+        queue.starts.extend(self.starts_in(added, change.from, settings.rules.is_paused).await?);
+
+        let replaced = before.and_then(|it| {
+            it.dead_letter_topic.as_ref().filter(|_| it.dead_letter_topic != settings.dead_letter_topic)
+        });
+        queue.earlier_dead_letter_topics.extend(replaced.and_then(|name| Some(image.topic(name.as_str())?.id)));
+        queue.earlier_dead_letter_topics.retain(|id| image.topics.values().any(|topic| topic.id == *id));
 
         if let Some(topic) = settings.dead_letter_topic.as_ref().filter(|_| takes_over) {
             self.ensure_dead_letter_topic(&queue.name, topic).await?;
@@ -211,20 +219,30 @@ impl Gateway {
         Ok(is_stored.then(|| ChangedQueue { queue: Arc::new(queue), is_new: before.is_none(), new_key }))
     }
 
-    fn runs_as(&self) -> Option<RunsAs> {
+    /// Without accounts a queue runs as the node.
+    fn runs_as(&self, named: Option<&Principal>) -> Result<Option<RunsAs>, Error> {
+        let Some(caller) = self.owner() else { return Ok(None) };
         let host = self.host().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
-        self.owner().map(|principal| RunsAs { principal, groups: self.identity().groups.clone(), host })
+        let Some(other) = named.filter(|named| **named != caller) else {
+            return Ok(Some(RunsAs { principal: caller, groups: self.identity().groups.clone(), host }));
+        };
+
+        self.authorize(Operation::Alter, Resource::CLUSTER)?;
+        Ok(Some(RunsAs { principal: other.clone(), groups: Vec::new(), host }))
     }
 
     async fn starts_in(
         &self,
         topics: impl Iterator<Item = &TopicName>,
         from: QueueStart,
+        is_paused: bool,
     ) -> Result<BTreeMap<TopicId, Vec<Start>>, Error> {
         let mut starts = BTreeMap::new();
         for name in topics {
             let topic = self.topic(name.as_str())?;
-            starts.insert(topic.id, self.find_starts(&topic, from).await?);
+            // A restore creates its queues before it opens their topics, and gives them their positions afterwards.
+            let is_reserved = topic.history.is_restoring && is_paused && matches!(from, QueueStart::Earliest);
+            starts.insert(topic.id, if is_reserved { Vec::new() } else { self.find_starts(&topic, from).await? });
         }
         Ok(starts)
     }

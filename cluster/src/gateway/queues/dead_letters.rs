@@ -7,6 +7,7 @@
 //! After a crash before the last step, the next coordinator copies the record again. The topic recognises the copy by
 //! its idempotency key.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -77,17 +78,26 @@ impl Gateway {
 
         let mut copies = Vec::new();
         let mut bytes = 0;
+        let mut unreadable = BTreeSet::new();
         for letter in letters {
+            round.next = letter.serial + 1;
+            if unreadable.contains(&letter.address.source) {
+                continue;
+            }
             match reader.get(letter.address).await {
                 Ok(Ok(record)) => {
                     bytes += record.record.get().content_bytes();
                     copies.push((letter.serial, self.copy(queue, &topic, &letter, &record)));
                 }
                 Ok(Err(end)) => round.ends.push((letter.serial, end)),
-                Err(error) => round.error = Some(format!("a dying record cannot be read: {error}")),
+                // Its key would wait for ever. The report of the loss names its offset.
+                Err(error) if error.is_damage() => round.ends.push((letter.serial, End::Lost)),
+                Err(error) => {
+                    unreadable.insert(letter.address.source);
+                    round.error = Some(format!("a dying record cannot be read: {error}"));
+                }
             }
-            round.next = letter.serial + 1;
-            if bytes >= ROUND_BYTES || round.error.is_some() {
+            if bytes >= ROUND_BYTES {
                 break;
             }
         }

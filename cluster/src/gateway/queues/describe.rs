@@ -148,7 +148,8 @@ impl Gateway {
         let deadline = Instant::now() + LOOK_TIMEOUT;
 
         // A key with one record that has never failed keeps nothing waiting.
-        let may_work = self.may_work(&queue);
+        let is_known = |it: &SourceRef| it.has_dead_letters || queue.settings.topics.contains(&it.of.topic);
+        let may_work = self.may_work(&queue) && summary.sources.values().all(is_known);
         keys.retain(|(first, length)| may_work && (*length > 1 || first.failures > 0));
         let mut reader = Reader::new(self, &queue, &summary.sources)?;
         let mut longest_keys = Vec::new();
@@ -227,6 +228,7 @@ impl Gateway {
         wanted: impl Iterator<Item = (Address, K)>,
         combine: impl Fn(K, QueueRecord) -> R,
     ) -> Result<Peeked<R>, Error> {
+        self.authorize_sources(queue, sources)?;
         let mut reader = Reader::new(self, queue, sources)?;
         let mut peeked = Peeked { records: Vec::new(), memory: self.in_flight().admit(0)? };
         for (address, known) in wanted {

@@ -32,7 +32,7 @@ use crate::forward::PartitionRef;
 use crate::metadata::image::ClusterSecret;
 use crate::metadata::queue::QueueDefinition;
 use crate::queues::host::QueueCoordinator;
-use crate::queues::host::calls::{Call, QueueCall, Reply};
+use crate::queues::host::calls::{Call, QueueCall, Reply, SourceRefs};
 use crate::security::{Operation, Resource};
 
 /// The bit that each derived hash has, so that none is 0.
@@ -61,6 +61,16 @@ impl Gateway {
         let queue = self.queue_for(Operation::Read, name)?;
         self.authorize_member(name, queue.settings.topics.iter().map(TopicName::as_str))?;
         Ok(queue)
+    }
+
+    /// The coordinator can know of a topic that this node's definition of the queue still lacks.
+    fn authorize_sources(&self, queue: &QueueDefinition, sources: &SourceRefs) -> Result<(), Error> {
+        let topics = sources.values().filter(|source| !source.has_dead_letters).map(|source| &source.of.topic);
+        let mut unknown = topics.filter(|topic| !queue.settings.topics.contains(*topic)).peekable();
+        match unknown.peek() {
+            Some(_) => self.authorize_member(&queue.name, unknown.map(TopicName::as_str)),
+            None => Ok(()),
+        }
     }
 
     /// Whether [`Gateway::queue_to_work`] succeeds. A missing right is not noted for the audit.

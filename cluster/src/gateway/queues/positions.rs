@@ -132,8 +132,12 @@ impl Gateway {
             }
             DeadLetters::At(offsets) => {
                 within("/offsets", offsets.len(), 1..=RANGES_MAX)?;
-                let single =
-                    |offset: &u64| check_end(offset.saturating_add(1), &log).map(|end| end.saturating_sub(1)..end);
+                let single = |&offset: &u64| match check_end(offset.saturating_add(1), &log) {
+                    Err(Error::OffsetOutOfRange { earliest, latest, reason, .. }) => {
+                        Err(Error::OffsetOutOfRange { requested: offset, earliest, latest, reason })
+                    }
+                    end => end.map(|end| end.saturating_sub(1)..end),
+                };
                 offsets.iter().map(single).collect::<Result<_, _>>()?
             }
         };

@@ -12,6 +12,7 @@ use tidegate_types::{GroupId, TopicName};
 use crate::error::{Difference, Error};
 use crate::gateway::topics::violation;
 use crate::metadata::queue::{Backoff, OnExpiry, Order, Push, PushFormat, QueueRules, QueueSettings};
+use crate::security::principal::Principal;
 
 /// The length of a lease in ms: up to 12 hours.
 pub(super) const LEASE_MS: RangeInclusive<u32> = 100..=43_200_000;
@@ -52,6 +53,8 @@ pub struct QueueChange {
     pub is_paused: Option<bool>,
     pub dead_letter_topic: Option<Option<TopicName>>,
     pub push: Option<Option<Push>>,
+    /// In place of the caller. Another user needs `alter` on the cluster.
+    pub runs_as: Option<Principal>,
 }
 
 impl QueueChange {

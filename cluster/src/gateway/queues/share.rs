@@ -122,9 +122,10 @@ impl Gateway {
             }
         }
 
-        // Whoever has set up a queue with dead letters or pushes has chosen its topics.
+        // Each worker needs the right on each topic. Whoever has set up dead letters or pushes has chosen the topics.
         let is_plain = |settings: &QueueSettings| settings.dead_letter_topic.is_none() && settings.push.is_none();
-        if !is_plain(&self.queue_to_work(name)?.settings) {
+        let queue = self.queue_to_work(name)?;
+        if !is_plain(&queue.settings) || queue.owner != self.owner() {
             self.authorize(Operation::AlterConfigs, Resource::group(name.as_str()))?;
         }
         let with_added =

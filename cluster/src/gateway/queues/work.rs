@@ -25,6 +25,8 @@ use crate::queues::{Delivery, End, Outcome, Receipt, Verdict, shortened};
 /// The records of one receive, and the verdicts of one request.
 const RECORDS_MAX: usize = 10_000;
 const PER_KEY_MAX: usize = 100;
+/// A receive looks past so many grants of records that no longer exist, although its time is over.
+const EMPTY_GRANTS_MAX: usize = 8;
 /// The longest wait of one call to the coordinator.
 const CALL_WAIT: Duration = Duration::from_secs(20);
 /// The same for a call with verdicts, which a node that stops does not give up.
@@ -67,6 +69,11 @@ impl ReceiveRequest {
             isolates_failures: false,
             partitions: None,
         }
+    }
+
+    /// The verdict on records that this attempt does not pass on. With a key, another attempt may have got them too.
+    const fn way_back(&self) -> Verdict {
+        if self.key.is_some() { Verdict::Unsent } else { Verdict::Release }
     }
 
     /// # Errors
@@ -154,11 +161,21 @@ impl Gateway {
 
     /// Gives records back that no worker has seen. It needs no right, and does not wait.
     pub fn give_back(&self, queue: &QueueDefinition, receipts: impl IntoIterator<Item = Receipt>) {
-        let settlements = Vec::from_iter(receipts.into_iter().map(|receipt| verdict_on(receipt, Verdict::Unsent)));
+        self.notify_verdict(queue, receipts, Verdict::Release);
+    }
+
+    fn notify_verdict(&self, queue: &QueueDefinition, receipts: impl IntoIterator<Item = Receipt>, verdict: Verdict) {
+        let settlements = Vec::from_iter(receipts.into_iter().map(|receipt| verdict_on(receipt, verdict)));
         if let Some(at) = self.coordinator_of_queue(queue).ok().filter(|_| !settlements.is_empty()) {
             let call = Call::Queue { id: queue.id, call: Box::new(QueueCall::Work { settlements, ask: None }) };
             self.broker.queues().notify(&at, call, Recipient::AnyLeader);
         }
+    }
+
+    /// Guards the records of a receive while its answer is made.
+    pub fn unsent(&self, received: &Received, request: &ReceiveRequest) -> Unsent<'_> {
+        let receipts = received.jobs.iter().map(|job| job.delivery.receipt).collect();
+        Unsent { gateway: self, queue: Arc::clone(&received.queue), receipts, verdict: request.way_back() }
     }
 
     /// Takes verdicts, and then waits for records and leases them. Without a wait, both are one write. The lease is
@@ -210,6 +227,7 @@ impl Gateway {
         let memory = self.in_flight().admit(0)?;
         let mut received = Received { queue, jobs: Vec::new(), lease_ms: ask.lease_ms, outcomes: Vec::new(), memory };
         let mut retry = Retry::new();
+        let mut empty_grants = 0;
         loop {
             let most = if settlements.is_empty() { CALL_WAIT } else { SETTLING_WAIT };
             ask.wait = deadline.saturating_duration_since(Instant::now()).min(most);
@@ -217,12 +235,18 @@ impl Gateway {
             received.outcomes.extend(&worked.outcomes);
 
             let is_granted = !worked.grant.is_empty();
+            if is_granted && request.key.is_none() {
+                // A release can arrive late, so the next attempt must not get this lease.
+                ask.request = Uuid::new_v4().as_u128();
+            }
             match Box::pin(self.deliver(&mut received, &worked, request)).await {
                 Err(Error::LeaderUnavailable) if retry.again(self.broker.leaders()).await => continue,
                 delivered => delivered?,
             }
             // A grant without a job had only records that no longer exist.
-            if !received.jobs.is_empty() || self.is_draining() || (!is_granted && Instant::now() >= deadline) {
+            empty_grants += usize::from(is_granted);
+            let is_over = (!is_granted || empty_grants >= EMPTY_GRANTS_MAX) && Instant::now() >= deadline;
+            if !received.jobs.is_empty() || self.is_draining() || is_over {
                 return Ok(received);
             }
         }
@@ -271,9 +295,11 @@ impl Gateway {
     /// Only if there is no job.
     async fn deliver(&self, received: &mut Received, worked: &Worked, request: &ReceiveRequest) -> Result<(), Error> {
         let queue = Arc::clone(&received.queue);
-        let mut unsent = Unsent { gateway: self, queue: &queue, grant: &worked.grant };
+        let mut unsent = self.unsent(received, request);
+        unsent.receipts.extend(worked.grant.iter().map(|delivery| delivery.receipt));
         // The rights may have ended during the wait.
         self.queue_to_work(&queue.name)?;
+        self.authorize_sources(&queue, &worked.sources)?;
 
         let receipts = Receipts { secret: self.secret()?, queue: queue.id };
         let mut reader = Reader::new(self, &queue, &worked.sources)?;
@@ -302,16 +328,18 @@ impl Gateway {
             rest = if failure.is_none() { later } else { rest };
         }
 
+        // What exceeds `max_bytes` is in the answer of no attempt.
+        let way_back = if failure.is_some() { request.way_back() } else { Verdict::Release };
         // A damaged record fails, so that it does not stay in front of the others.
         let failure = failure.filter(|_| received.jobs.is_empty());
         if let Some((error, first)) = failure.as_ref().filter(|error| error.is_damage()).zip(rest.first()) {
             let failed = verdict_on(first.receipt, Verdict::Nack { delay_ms: None });
             settlements.push(Settlement { error: Some(shortened(&error.to_string())), ..failed });
         }
-        settlements.extend(rest.iter().map(|delivery| verdict_on(delivery.receipt, Verdict::Unsent)));
+        settlements.extend(rest.iter().map(|delivery| verdict_on(delivery.receipt, way_back)));
         let settled = self.send_verdicts(&queue, settlements).await;
 
-        unsent.grant = &[];
+        unsent.keep();
         // If they are not given back, their lease ends.
         failure.or(settled.err().filter(|_| received.jobs.is_empty())).map_or(Ok(()), Err)
     }
@@ -374,16 +402,26 @@ impl Gateway {
     }
 }
 
-/// Gives the records of a grant back if the receive ends without an answer, as when its client has left.
-struct Unsent<'u> {
-    gateway: &'u Gateway,
-    queue: &'u QueueDefinition,
-    grant: &'u [Delivery],
+/// Gives records back when it is dropped, as when their answer fails or its client has left.
+#[derive(Debug)]
+#[must_use]
+pub struct Unsent<'g> {
+    gateway: &'g Gateway,
+    queue: Arc<QueueDefinition>,
+    receipts: Vec<Receipt>,
+    verdict: Verdict,
+}
+
+impl Unsent<'_> {
+    /// The records stay leased.
+    pub fn keep(mut self) {
+        self.receipts.clear();
+    }
 }
 
 impl Drop for Unsent<'_> {
     fn drop(&mut self) {
-        self.gateway.give_back(self.queue, self.grant.iter().map(|delivery| delivery.receipt));
+        self.gateway.notify_verdict(&self.queue, self.receipts.drain(..), self.verdict);
     }
 }
 

@@ -24,7 +24,9 @@ use super::queue::{QueueDefinition, QueueId};
 use super::secret::ClusterSecret;
 use super::version::{self, ACCOUNTS, EVIDENCE, FIRST, KAFKA, NODES, OWNERS, QUEUES, TRANSACTIONS};
 use crate::security::principal::Principal;
-use crate::security::{AccountChange, AccountEntry, Acl, AuditEvent, AuditKind, ResourceType, Token, TokenKind};
+use crate::security::{
+    AccountChange, AccountEntry, Acl, AuditEvent, AuditKind, Operation, ResourceType, Token, TokenKind,
+};
 
 /// A change of the metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -374,6 +376,7 @@ impl Command {
             | Self::Reassign { .. }
             | Self::CancelReassignment { .. } => NODES,
             Self::UnbindProducers { .. } => OWNERS,
+            Self::Accounts(change) | Self::AuditedAccounts { change, .. } if has_configs_of_group(change) => QUEUES,
             Self::Accounts(change) | Self::AuditedAccounts { change, .. } if has_transactional_id(change) => {
                 TRANSACTIONS
             }
@@ -406,19 +409,31 @@ fn is_config_of_kafka(name: &str, value: &str) -> bool {
     }
 }
 
-fn has_transactional_id(change: &AccountChange) -> bool {
-    let in_acl = |acl: &Acl| acl.resource_type == ResourceType::TransactionalId;
-    let in_token = |token: &Token| token.scope.as_ref().is_some_and(|scope| !scope.transactional_ids.is_empty());
+fn has_acl(change: &AccountChange, is_meant: impl Fn(&Acl) -> bool) -> bool {
     match change {
-        AccountChange::AlterAcls { add, remove } => add.iter().chain(remove).any(in_acl),
-        AccountChange::CreateToken(token) => in_token(token),
-        AccountChange::Import(part) => part.entries.iter().any(|entry| match entry {
-            AccountEntry::Acl(acl) => in_acl(acl),
-            AccountEntry::Token(token) => in_token(token),
-            AccountEntry::User(_) | AccountEntry::Quota(..) => false,
-        }),
+        AccountChange::AlterAcls { add, remove } => add.iter().chain(remove).any(is_meant),
+        AccountChange::Import(part) => {
+            part.entries.iter().any(|it| matches!(it, AccountEntry::Acl(acl) if is_meant(acl)))
+        }
         _ => false,
     }
+}
+
+fn has_configs_of_group(change: &AccountChange) -> bool {
+    let is_on_configs = |acl: &Acl| matches!(acl.operation, Operation::DescribeConfigs | Operation::AlterConfigs);
+    has_acl(change, |acl| acl.resource_type == ResourceType::Group && is_on_configs(acl))
+}
+
+fn has_transactional_id(change: &AccountChange) -> bool {
+    let in_token = |token: &Token| token.scope.as_ref().is_some_and(|scope| !scope.transactional_ids.is_empty());
+    let in_tokens = match change {
+        AccountChange::CreateToken(token) => in_token(token),
+        AccountChange::Import(part) => {
+            part.entries.iter().any(|it| matches!(it, AccountEntry::Token(token) if in_token(token)))
+        }
+        _ => false,
+    };
+    in_tokens || has_acl(change, |acl| acl.resource_type == ResourceType::TransactionalId)
 }
 
 fn creates_reusable_ticket(change: &AccountChange) -> bool {

@@ -235,7 +235,8 @@ fn commands_of_version_9_keep_their_bytes() {
         r#""rules":{"order":"key","max_deliveries":7,"backoff":{"first_ms":8,"factor":1.5,"max_ms":9},"#,
         r#""on_expiry":"dead_letter","is_paused":true},"#,
         r#""push":{"url":"https://h","concurrency":1,"max_records":1,"timeout_ms":100,"format":"raw"}},"#,
-        r#""signing_keys":[{"bytes":[7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7],"ends_at":10}]}}"#,
+        r#""signing_keys":[{"bytes":[7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7],"ends_at":10}],"#,
+        r#""earlier_dead_letter_topics":["00000000-0000-0000-0000-00000000000b"]}}"#,
     );
     for json in [put, r#"{"delete_queue":{"id":1}}"#, r#"{"alter_cluster_config":{"set":{"queue.hold.ms":"1"}}}"#] {
         let command: Command = serde_json::from_str(json).unwrap();

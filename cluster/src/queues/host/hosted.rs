@@ -1,6 +1,6 @@
 //! One queue at its coordinator: its calls, and who waits for it.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::num::NonZeroU64;
 use std::ops::Range;
 use std::sync::Arc;
@@ -21,12 +21,12 @@ use crate::error::{Error, QueueError};
 use crate::forward::{LogState, PartitionRef};
 use crate::metadata::image::MetadataImage;
 use crate::metadata::queue::{QueueDefinition, Start};
-use crate::queues::inspect::RecordState;
+use crate::queues::inspect::{RecordState, SORTED_RECORDS_MAX};
 use crate::queues::queue::{Limit, Now, Queue};
 use crate::queues::receive::Receive;
 use crate::queues::scan::DeadLetterChoice;
 use crate::queues::settle::{Outcome, Receipt, Verdict};
-use crate::queues::terms::SourceIndex;
+use crate::queues::terms::{Counts, SourceIndex};
 
 /// The receives that wait for one queue.
 const WORKERS_MAX: usize = 10_000;
@@ -115,8 +115,9 @@ impl Hosted {
 
     pub(super) fn refresh(&mut self, definition: &Arc<QueueDefinition>, image: &MetadataImage) {
         self.definition = Arc::clone(definition);
+        let was_paused = self.queue.rules.is_paused;
         self.queue.set_rules(definition.settings.rules);
-        if self.sources.follow(&mut self.queue, definition, image) {
+        if self.sources.follow(&mut self.queue, definition, image) || was_paused != self.queue.rules.is_paused {
             self.replan();
         }
         if definition.settings.push.is_none() {
@@ -128,6 +129,18 @@ impl Hosted {
     /// Adds the changes so far to the records of the step.
     pub(super) fn store(&mut self, records: &mut Vec<LogRecord>) {
         records.extend(LogRecord::changes(self.definition.id, &self.queue.take_events()));
+    }
+
+    /// The entries that a call visits if it only looks.
+    pub(super) fn visits(&self, call: &QueueCall) -> usize {
+        let Counts { ready, waiting, timed, leased, dying } = self.queue.state().counts();
+        let lanes_and_timers = ready + timed + leased + dying;
+        match call {
+            // It sorts them, which takes ten times as long.
+            QueueCall::Unfinished { .. } => 10 * (lanes_and_timers + waiting).min(SORTED_RECORDS_MAX),
+            QueueCall::Describe | QueueCall::Peek { .. } => lanes_and_timers,
+            _ => 0,
+        }
     }
 
     /// Decides each call but [`QueueCall::Lock`].
@@ -222,7 +235,7 @@ impl Hosted {
         while unserved.is_none()
             && let Some(place) = self.workers.iter().position(|other| other.ask.request == request)
         {
-            self.workers.remove(place).and_then(|other| self.serve(other));
+            self.workers.remove(place).filter(|other| !other.sender.is_closed()).and_then(|other| self.serve(other));
         }
         unserved
     }
@@ -277,13 +290,14 @@ impl Hosted {
         Answer::Now(Reply::Scan(Some(self.plan())))
     }
 
-    /// The plan of the scanner.
+    /// The plan of the scanner. A paused queue looks at no log, so that a restore can give it its positions before any
+    /// record ends.
     fn plan(&self) -> ScanPlan {
-        let online = self.sources.active.iter().filter(|(_, source)| source.has_leader);
+        let online = self.sources.active.iter().filter(|(_, source)| source.has_leader && !self.queue.rules.is_paused);
         let sources = online.filter_map(|(&index, _)| {
             let source = self.sources.reference(&self.queue, index)?;
             let known_end = self.queue.state().known_end(index);
-            Some(PlannedSource { index, source, known_end, wanted: wanted(&self.queue, index) })
+            Some(PlannedSource { index, source, known_end, wanted: self.queue.wanted(index) })
         });
         ScanPlan { generation: self.generation, sources: sources.collect(), memory: self.queue.state().memory() }
     }
@@ -403,8 +417,13 @@ impl Hosted {
     pub(super) fn finish(&mut self, records: &mut Vec<LogRecord>) {
         self.store(records);
         let mut passed = Vec::new();
+        let mut without_records = BTreeSet::new();
         while let Some(worker) = self.workers.pop_front_if(|_| self.queue.state().counts().ready > 0) {
-            let unserved = if worker.sender.is_closed() { None } else { self.lease(worker) };
+            let unserved = match &worker.ask.partitions {
+                _ if worker.sender.is_closed() => None,
+                Some(asked) if asked.is_subset(&without_records) => Some(worker),
+                _ => self.lease(worker).inspect(|it| without_records.extend(it.ask.partitions.iter().flatten())),
+            };
             self.store(records);
             // What this worker cannot get, no other one can.
             let is_last = unserved.as_ref().is_some_and(|worker| worker.ask.partitions.is_none());
@@ -416,7 +435,7 @@ impl Hosted {
         passed.into_iter().rev().for_each(|worker| self.workers.push_front(worker));
 
         let has_work = |it: &mut Scanner| {
-            it.generation != self.generation || it.paused.iter().any(|index| wanted(&self.queue, *index).is_some())
+            it.generation != self.generation || it.paused.iter().any(|index| self.queue.wanted(*index).is_some())
         };
         if let Some(Scanner { sender, .. }) = self.scanner.take_if(has_work) {
             self.outbox.push(Letter { sender, reply: Reply::Scan(Some(self.plan())) });
@@ -438,11 +457,6 @@ impl Hosted {
             }
         }
     }
-}
-
-/// A paused queue reads no records, so that a restore can give it its positions before any of them ends.
-fn wanted(queue: &Queue, source: SourceIndex) -> Option<Range<Offset>> {
-    queue.wanted(source).filter(|_| !queue.rules.is_paused)
 }
 
 fn explain(limit: Limit) -> &'static str {

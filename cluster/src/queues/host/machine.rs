@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use tidegate_types::{BatchHeader, LeaderEpoch, Offset, Outcome, PartitionIndex, ProducerEpoch, Record};
 use tokio::time::Instant;
@@ -10,6 +11,7 @@ use uuid::Uuid;
 use super::calls::{Call, QueueCall, Reply, Stall, StallCause, Summary};
 use super::hosted::Hosted;
 use super::log::{self, Checkpoints, LogRecord, Replay};
+use super::looks::Looks;
 use crate::append::Marker;
 use crate::coordinator::wire::WireError;
 use crate::coordinator::{Answer, BatchKind, InternalTopic, Producers, StateMachine};
@@ -27,6 +29,9 @@ use crate::queues::state::State;
 /// The topic with the state of all queues.
 pub(crate) const QUEUES_TOPIC: &str = "__queue_state";
 
+/// How long the verdicts that wait can delay the end of a lease.
+const OVERDUE_MAX: Duration = Duration::from_secs(1);
+
 pub(super) type Step = crate::coordinator::Step<LogRecord>;
 
 #[derive(Debug, Default)]
@@ -42,6 +47,7 @@ pub(crate) struct QueueCoordinator {
     producers: Producers,
     checkpoints: Checkpoints,
     trims: Vec<Trim>,
+    looks: Looks,
     /// The time of the last step.
     last_step: Option<Instant>,
 }
@@ -185,13 +191,12 @@ impl StateMachine for QueueCoordinator {
     }
 
     fn expire(&mut self, step: &mut Step) {
-        let due = self.queues.iter().filter(|(_, hosted)| hosted.next_check <= step.now.into_std());
-        for id in Vec::from_iter(due.map(|(id, _)| *id)) {
-            self.touch(id, step).into_iter().for_each(Hosted::expire);
-        }
+        self.expire_overdue(Duration::ZERO, step);
     }
 
     fn finish(&mut self, step: &mut Step) {
+        // The task calls `expire` only when no call waits, which may never be so.
+        self.expire_overdue(OVERDUE_MAX, step);
         self.last_step = Some(step.now);
         for id in &self.touched {
             self.queues.get_mut(id).into_iter().for_each(|hosted| hosted.finish(&mut step.records));
@@ -215,6 +220,13 @@ impl QueueCoordinator {
     pub(crate) fn partition_of(image: &MetadataImage, queue: &QueueDefinition) -> Option<PartitionRef> {
         let topic = image.topic(QUEUES_TOPIC)?;
         Some(PartitionRef::new(topic, PartitionIndex::new(queue.name.partition(topic.partition_count()))))
+    }
+
+    fn expire_overdue(&mut self, by: Duration, step: &Step) {
+        let due = self.queues.iter().filter(|(_, hosted)| hosted.next_check + by <= step.now.into_std());
+        for id in Vec::from_iter(due.map(|(id, _)| *id)) {
+            self.touch(id, step).into_iter().for_each(Hosted::expire);
+        }
     }
 
     fn has_checkpoint_work(&self) -> bool {
@@ -260,6 +272,7 @@ impl QueueCoordinator {
         if let QueueCall::Lock { producer, number, receipts } = &call {
             return self.lock(id, (*producer, *number), receipts, step).map(|()| Answer::Now(Reply::Done));
         }
+        self.looks.admit(self.queues.get(&id).map_or(0, |hosted| hosted.visits(&call)), step.now)?;
         let image = Arc::clone(&self.image);
         let hosted = self.touch(id, step)?;
         let answer = hosted.answer(call, &image);

@@ -30,7 +30,7 @@ const RECORDS_MAX: usize = 10_000;
 const BYTES_MAX: usize = 16 << 20;
 const WAIT_MAX: Duration = Duration::from_secs(55);
 /// A redriven record of another session's partition waits for so long.
-const FOREIGN_DELAY_MS: u32 = 100;
+const FOREIGN_DELAY_MS: u32 = 1_000;
 
 /// The acknowledgements of some offsets: one type for all, or one for each.
 struct Batch<'r> {
@@ -60,11 +60,18 @@ macro_rules! read_topics {
     }};
 }
 
-/// The verdicts of a request, each with its partition.
+/// The verdicts of a request, each with its record.
 #[derive(Default)]
 struct Verdicts {
     all: Vec<Settle<Receipt>>,
-    partitions: Vec<PartitionKey>,
+    places: Vec<Place>,
+}
+
+/// The record of a verdict.
+struct Place {
+    at: PartitionKey,
+    offset: i64,
+    receipt: Receipt,
 }
 
 pub(crate) async fn fetch(context: &Context, request: ShareFetchRequest) -> Result<Body, WireError> {
@@ -93,13 +100,13 @@ pub(crate) async fn fetch(context: &Context, request: ShareFetchRequest) -> Resu
         None => settle(context, &mut slot, verdicts, epoch, &mut answers).await,
         Some(wanted) => {
             let received = context.gateway.receive_held(&session.queue, &wanted, verdicts.all).await;
-            note_outcomes(&verdicts.partitions, received.as_ref().map(|it| it.outcomes.as_slice()), &mut answers);
+            note_outcomes(session, &verdicts.places, received.as_ref().map(|it| it.outcomes.as_slice()), &mut answers);
             match received {
                 Ok(received) => {
                     lease_ms = received.lease_ms;
                     deliver(context, session, received, &mut answers).await;
                 }
-                Err(error) => session.partitions.iter().for_each(|at| answers.of(*at).fail(code(&error), &error)),
+                Err(error) => session.partitions.iter().for_each(|at| answers.of(*at).fail(fetch_code(&error), &error)),
             }
         }
     }
@@ -192,7 +199,7 @@ fn read_verdicts(session: &mut ShareSession, batches: &[Batch<'_>], answers: &mu
                 session.hold(batch.at, offset, receipt, renewed_until);
             }
             verdicts.all.push(Settle { receipt, verdict, error: None });
-            verdicts.partitions.push(batch.at);
+            verdicts.places.push(Place { at: batch.at, offset, receipt });
         }
     }
     verdicts
@@ -207,7 +214,7 @@ async fn settle(
     answers: &mut Answers,
 ) {
     let Some(session) = slot else { return };
-    let Verdicts { mut all, partitions } = verdicts;
+    let Verdicts { mut all, places } = verdicts;
     if epoch == CLOSE {
         let error = || Some("its consumer was closed".to_owned());
         let failed = |receipt| Settle { receipt, verdict: Verdict::Nack { delay_ms: None }, error: error() };
@@ -215,20 +222,36 @@ async fn settle(
     }
 
     let outcomes = context.gateway.settle_held(&session.queue, all).await;
-    note_outcomes(&partitions, outcomes.as_deref(), answers);
+    note_outcomes(session, &places, outcomes.as_deref(), answers);
     slot.take_if(|_| epoch == CLOSE);
 }
 
-fn note_outcomes(partitions: &[PartitionKey], outcomes: Result<&[Outcome], &Error>, answers: &mut Answers) {
+/// After an error the session holds the records again, so that the client can repeat its verdicts.
+fn note_outcomes(
+    session: &mut ShareSession,
+    places: &[Place],
+    outcomes: Result<&[Outcome], &Error>,
+    answers: &mut Answers,
+) {
     match outcomes {
         Ok(outcomes) => {
             // A record is finished if this node has repeated the call after a failover.
-            let failed = partitions.iter().zip(outcomes).filter(|(_, outcome)| **outcome != Outcome::Finished);
+            let failed = places
+                .iter()
+                .map(|place| &place.at)
+                .zip(outcomes)
+                .filter(|(_, outcome)| **outcome != Outcome::Finished);
             for (at, error) in failed.filter_map(|(at, outcome)| Some((at, outcome.error()?))) {
                 answers.of(*at).refuse(Kafka::InvalidRecordState.code(), &error);
             }
         }
-        Err(error) => partitions.iter().for_each(|at| answers.of(*at).refuse(code(error), error)),
+        Err(error) => {
+            let until = Instant::now() + Duration::from_millis(session.queue.settings.lease_ms.into());
+            for &Place { at, offset, receipt } in places {
+                session.hold(at, offset, receipt, until);
+                answers.of(at).refuse(code(error), error);
+            }
+        }
     }
 }
 
@@ -284,13 +307,50 @@ async fn deliver(context: &Context, session: &mut ShareSession, received: Receiv
                 jobs.insert(offset, job);
                 session.hold(at, offset, job.delivery.receipt, until);
             }
-            None => foreign.push(job.delivery.receipt),
+            None => {
+                let is_read = at.is_some() && received.queue.settings.topics.contains(&job.record.partition.topic);
+                let (verdict, error) = if is_read {
+                    (Verdict::Postpone { delay_ms: FOREIGN_DELAY_MS }, None)
+                } else {
+                    (
+                        Verdict::Nack { delay_ms: None },
+                        Some("a share consumer cannot get it without its topic".to_owned()),
+                    )
+                };
+                foreign.push(Settle { receipt: job.delivery.receipt, verdict, error });
+            }
         }
     }
     by_partition.into_iter().for_each(|(at, jobs)| answers.of(at).add_records(jobs.into_values()));
 
     // After an error, their lease ends.
-    let postponed =
-        |receipt| Settle { receipt, verdict: Verdict::Postpone { delay_ms: FOREIGN_DELAY_MS }, error: None };
-    let _ = context.gateway.settle_held(&session.queue, Vec::from_iter(foreign.into_iter().map(postponed))).await;
+    let _ = context.gateway.settle_held(&session.queue, foreign).await;
+}
+
+/// `ShareFetchCollector` of Kafka's Java client throws at any other error of a partition. With the last one it asks for
+/// the metadata, and fetches again.
+fn fetch_code(error: &Error) -> i16 {
+    let known = [
+        Kafka::TopicAuthorizationFailed,
+        Kafka::UnknownTopicOrPartition,
+        Kafka::KafkaStorageError,
+        Kafka::CorruptMessage,
+    ];
+    known
+        .map(|known| known.code())
+        .into_iter()
+        .find(|known| *known == code(error))
+        .unwrap_or(Kafka::NotLeaderOrFollower.code())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_temporary_error_lets_the_consumer_fetch_again() {
+        for error in [Error::Overloaded { what: "memory" }, Error::NoController, Error::LeaderUnavailable] {
+            assert_eq!(fetch_code(&error), Kafka::NotLeaderOrFollower.code(), "{error}");
+        }
+    }
 }
