@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# librdkafka with Kafka: a topic is deleted and created again while a consumer is open. The new topic has another id, but
-# the same leader epoch. The consumer keeps its old position, and skips the first records without an error.
+# librdkafka with Kafka: a topic is deleted and created again while a consumer is open. The new topic has another id,
+# but the same leader epoch. The consumer keeps its old position, and skips the first records without an error.
 # The way around it: stop the consumers first. A broker can begin the new topic in a higher leader epoch.
 set -euo pipefail
 version=2.16.2

@@ -59,11 +59,13 @@ impl ShareSession {
         self.held.entry(at).or_default().insert(offset..offset + 1, hold);
     }
 
-    /// Forgets the records at some offsets, and returns each with its receipt.
+    /// Forgets the records at some offsets, and returns each with its receipt. As in Kafka, a record is no longer held
+    /// when its lease has run out.
     pub(crate) fn take(&mut self, at: PartitionKey, offsets: Range<i64>) -> Vec<(i64, Receipt)> {
         let Some(held) = self.held.get_mut(&at).filter(|_| !offsets.is_empty()) else { return Vec::new() };
         let mut taken = Vec::new();
-        for (range, Hold { source, shift, lease, .. }) in held.overlapping(&offsets) {
+        let now = Instant::now();
+        for (range, Hold { source, shift, lease, .. }) in held.overlapping(&offsets).filter(|(_, it)| it.until > now) {
             for offset in range.start.max(offsets.start)..range.end.min(offsets.end) {
                 let address = Offset::from_i64(offset + shift).map(|offset| Address { source: *source, offset });
                 taken.extend(address.map(|address| (offset, Receipt { address, lease: *lease })));

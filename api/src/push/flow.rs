@@ -26,6 +26,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3_600);
 /// The waiting records that are remembered.
 const WAITING_MAX: usize = 10_000;
+/// A probe is chosen among at most so many records.
+const PROBE_CHOICE_MAX: usize = 1_000;
 
 /// What an endpoint has answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,6 +84,7 @@ pub(super) struct Flow {
 struct Waited {
     /// Those of the endpoint at that time.
     successes: u64,
+    since: Instant,
     pause: Duration,
 }
 
@@ -101,6 +104,22 @@ impl Flow {
 
     pub(super) fn is_breaker_open(&self) -> bool {
         self.probe_pause.is_some()
+    }
+
+    /// Whether the endpoint has asked for a pause that lasts longer than one between two probes.
+    pub(super) fn has_long_pause(&self, now: Instant) -> bool {
+        self.not_before > now + PAUSE_MAX
+    }
+
+    /// The number of records to choose the next probe from. Those that have waited come first in their queue, and may
+    /// be the only ones that the endpoint does not take.
+    pub(super) fn probe_choice(&self) -> Option<usize> {
+        self.probe_pause.map(|_| PROBE_CHOICE_MAX.min(self.waiting.len() + 1))
+    }
+
+    /// When the endpoint has last not taken a record. The record with the least value is the next probe.
+    pub(super) fn waits_since(&self, id: &str) -> Option<Instant> {
+        self.waiting.get(id).map(|waited| waited.since)
     }
 
     /// The number of requests that may begin.
@@ -164,14 +183,15 @@ impl Flow {
 
     fn wait(&mut self, id: &str, answer: Answer, now: Instant) -> Verdict {
         let before = self.waiting.get(id).copied();
-        let waited = Waited { successes: self.successes, pause: before.map_or(PAUSE_MIN, |it| doubled(it.pause)) };
-        self.waiting.insert(id.to_owned(), waited);
+        let pause = before.map_or(PAUSE_MIN, |before| doubled(before.pause));
+        self.waiting.insert(id.to_owned(), Waited { successes: self.successes, since: now, pause });
 
         if answer != Answer::Unreachable && before.is_some_and(|before| before.successes < self.successes) {
             return Verdict::Nack { delay_ms: None };
         }
-        // It returns after the endpoint's pause, so that the next request has another record.
-        let own = if self.not_before > now { self.not_before - now + PAUSE_MIN } else { waited.pause };
+        // It returns after the endpoint's pause, so that the next request has another record. A long pause would also
+        // keep it from the queue's next endpoint.
+        let own = if self.not_before > now { PAUSE_MAX.min(self.not_before - now) + PAUSE_MIN } else { pause };
         Verdict::Postpone { delay_ms: millis(own) }
     }
 }
@@ -236,6 +256,13 @@ mod tests {
                 assert_eq!((flow.is_breaker_open(), flow.window), (false, 2));
             }
         }
+    }
+
+    #[test]
+    fn a_record_does_not_wait_for_a_long_pause() {
+        let throttled = Answer::Throttled { retry_after: Some(RETRY_AFTER_MAX) };
+        let verdict = send(&mut Flow::new(16, Instant::now()), "any", throttled);
+        assert_eq!(verdict, Verdict::Postpone { delay_ms: 61_000 });
     }
 
     #[test]

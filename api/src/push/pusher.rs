@@ -25,6 +25,8 @@ const RECEIVE_WAIT: Duration = Duration::from_secs(20);
 const ATTEMPTS_KEPT: usize = 100;
 /// The time between two reports, and between two looks at the cluster's configs. It is also the pause after an error.
 const TICK: Duration = Duration::from_millis(500);
+/// The bytes of the records that a probe is chosen from.
+const PROBE_CHOICE_BYTES: usize = 16 << 20;
 /// How long a receive may still take when the pusher stops.
 const LAST_RECEIVE_WAIT: Duration = Duration::from_millis(200);
 
@@ -114,13 +116,18 @@ impl Pusher {
     /// Asks for the records of so many requests. A batch that has failed is taken apart, so each needs its own receive.
     fn receive(&self, room: u32) -> Option<BoxFuture<'static, Result<Received, Error>>> {
         let is_batched = self.push.max_records > 1;
-        let request = ReceiveRequest {
+        let mut request = ReceiveRequest {
             max_records: if is_batched { self.push.max_records } else { room } as usize,
             lease_ms: Some(self.push.timeout_ms + LEASE_MARGIN_MS),
             max_wait: RECEIVE_WAIT,
             isolates_failures: is_batched,
             ..ReceiveRequest::new("push")
         };
+        if let Some(max_records) = self.flow.probe_choice() {
+            request =
+                ReceiveRequest { max_records, max_bytes: PROBE_CHOICE_BYTES, isolates_failures: false, ..request };
+        }
+
         let runner = self.runner.clone();
         let name = self.queue.name.clone();
         (room > 0).then(|| async move { runner.receive(&name, &request, Vec::new()).await }.boxed())
@@ -133,6 +140,10 @@ impl Pusher {
             Err(error) => return self.fail(format!("the records cannot be received: {error}")),
         };
         self.error.take_if(|_| self.endpoint.is_some());
+        if self.flow.is_breaker_open() && !jobs.is_empty() {
+            jobs.sort_by_key(|job| self.flow.waits_since(&job.record.id));
+            self.node.give_back(&queue, jobs.drain(1..).map(|job| job.delivery.receipt));
+        }
 
         // The definition that the records were received with may send them elsewhere.
         let is_current = (queue.id, &queue.settings.push) == (self.queue.id, &self.queue.settings.push);
@@ -201,7 +212,9 @@ impl Pusher {
         let last = self.attempts.front().filter(|_| is_breaker_open);
         let down = last.map(|attempt| format!("the endpoint is down, and gets only probes: {}", describe(attempt)));
         let gone = self.is_gone.then(|| "the endpoint has answered 410, so the queue is paused".to_owned());
-        let stall = gone.or(self.error.clone().map(|(detail, _)| detail)).or(down);
+        let is_paused = self.flow.has_long_pause(Instant::now());
+        let paused = is_paused.then(|| "the endpoint has asked for a long pause with Retry-After".to_owned());
+        let stall = gone.or(self.error.clone().map(|(detail, _)| detail)).or(paused).or(down);
         self.stall.set(&self.node, &self.queue, stall).await;
 
         let status = PushStatus { is_breaker_open, window: self.flow.window, attempts: self.attempts.clone().into() };

@@ -122,7 +122,7 @@ impl State {
                 all.entry(run[0].source).or_default().insert(run[0].offset..run[run.len() - 1].offset.next());
             }
         }
-        all.into_iter().map(|(source, ranges)| (source, coarsened(Vec::from_iter(ranges), most))).collect()
+        all.into_iter().map(|(source, ranges)| (source, coarsened(&Vec::from_iter(ranges), most))).collect()
     }
 
     fn records_of(&self, lane: LaneId) -> impl Iterator<Item = OpenRecord> {
@@ -161,7 +161,7 @@ fn smallest<T: Ord>(items: impl Iterator<Item = T>, most: usize) -> Vec<T> {
 }
 
 /// Joins ascending ranges over their narrowest gaps, until `most` are left.
-fn coarsened(ranges: Vec<Range<Offset>>, most: usize) -> Vec<Range<Offset>> {
+fn coarsened(ranges: &[Range<Offset>], most: usize) -> Vec<Range<Offset>> {
     let gaps = ranges.windows(2).map(|pair| (Reverse(pair[1].start.since(pair[0].end)), pair[1].start));
     let mut starts = Vec::from_iter(smallest(gaps, most.saturating_sub(1)).into_iter().map(|(_, start)| start));
     starts.sort_unstable();

@@ -57,3 +57,19 @@ fn a_worker_stops_cleanly() {
         );
     }
 }
+
+/// As after `| head`. The records are not to blame.
+#[test]
+fn a_worker_stops_without_its_reader() {
+    let (_data, node) = node();
+    let caller = Caller::anonymous(node.address());
+    caller.must("PUT", "/v1/queues/q", &json!({"topics": ["orders"], "max_deliveries": 1})).unwrap();
+
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    let mut worker = Person::new(Some(node.url())).command(&binary().unwrap());
+    worker.args(["queue", "work", "q", "--until-idle", "5s", "--", "echo"]).stdout(writer).status().unwrap();
+
+    let status = caller.must("GET", "/v1/queues/q", &Value::Null).unwrap()["status"].take();
+    assert_eq!([&status["dead"], &status["dying"], &status["leased"]], [0, 0, 0], "{status}");
+}

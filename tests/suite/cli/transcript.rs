@@ -71,6 +71,12 @@ fn without_secrets(text: &str) -> String {
     parts.fold(first, |masked, part| masked + "whsec_SECRET" + part.trim_start_matches(is_base64))
 }
 
+/// Whether a text is a time in ms, within two days from now.
+fn is_near_now(text: &str) -> bool {
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis();
+    text.parse().is_ok_and(|time: u128| time.abs_diff(now) < 2 * 86_400_000)
+}
+
 /// Masks tokens, their ids and their times. Returns the first id, too.
 fn without_credentials(text: &str) -> (String, Option<&str>) {
     let is_part = |c: char| c.is_ascii_alphanumeric() || "_-:.".contains(c);
@@ -84,6 +90,7 @@ fn without_credentials(text: &str) -> (String, Option<&str>) {
                 "0123456789abcdef"
             }
             13 if word.bytes().all(|b| b.is_ascii_digit()) => "1795244400000",
+            14 if word.strip_prefix(':').is_some_and(is_near_now) => ":1795244400000",
             24 if word.starts_with("20") && word.ends_with('Z') => "2026-11-21T07:00:00.000Z",
             4.. if word.starts_with("tg_") => "tg_SECRET",
             // The id of a record in a queue begins with a hash.

@@ -67,3 +67,29 @@ fn deleted_records_are_counted() {
     queue.must("POST", "/redrive", &NULL);
     assert_eq!(values(&queue.ready()), json!([4]));
 }
+
+/// Another queue gets each dead letter, whatever has ended its record.
+#[test]
+fn dead_letters_can_be_worked_on() {
+    let node = start();
+    Queue::create(&node.admin, "q", &json!({"on_expiry": "dead_letter"}));
+    let reader = Queue::create(&node.admin, "reader", &json!({"topics": ["q.dlq"]}));
+    for name in ["expires-at", "deliver-at", "priority"] {
+        let value = if name == "expires-at" { "1" } else { "soon" };
+        produce(&node.admin, &json!([{"value": 0, "headers": [{"name": format!("tg-{name}"), "value": value}]}]));
+        assert_eq!(header(&reader.next(), &format!("tg-original-{name}")), value);
+    }
+}
+
+#[test]
+fn dead_letters_are_neither_passed_in_a_circle_nor_compacted() {
+    let node = start();
+    Queue::create(&node.admin, "q", &json!({}));
+    let reader = Queue::create(&node.admin, "reader", &json!({"topics": ["q.dlq"]}));
+    let compact = json!({"config": {"cleanup.policy": "compact"}});
+    let answers = [
+        reader.call("PATCH", "", &json!({"dead_letter_topic": "t"})),
+        node.admin.call("PATCH", "/v1/topics/q.dlq", &compact).unwrap(),
+    ];
+    assert_eq!(answers.map(|answer| answer.json()["errors"][0]["code"].take()), ["cycle", "compacted-topic"]);
+}

@@ -82,6 +82,26 @@ fn a_bad_record_takes_no_other_with_it() {
     );
 }
 
+/// The records that have opened the breaker do not keep it open.
+#[test]
+fn a_probe_is_a_record_that_was_not_tried() {
+    let node = start();
+    let endpoint = Endpoint::start(|pushed| if pushed.records()[0]["value"] == 5 { DONE } else { Some((502, &[])) });
+    let endpoint = endpoint.unwrap();
+    fill(&node.admin, 6);
+    Queue::create(&node.admin, "q", &json!({"push": {"url": endpoint.url()}}));
+    assert_eq!(values(&endpoint.until_requests(6)[5].records()), json!([5]));
+}
+
+#[test]
+fn a_long_pause_is_a_stall() {
+    let node = start();
+    let endpoint = Endpoint::start(|_| Some((429, &[("retry-after", "3600")]))).unwrap();
+    fill(&node.admin, 1);
+    let queue = Queue::create(&node.admin, "q", &json!({"push": {"url": endpoint.url()}}));
+    queue.until(&json!({"stalls/0/cause": "push", "timed": 1}));
+}
+
 #[test]
 fn status_410_pauses_the_queue() {
     let node = start();

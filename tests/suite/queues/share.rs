@@ -146,3 +146,28 @@ fn a_redriven_record_without_its_topic_fails() {
     assert!(Consumer::join(&node, "first").call(&[], 30_000).acquired_records.is_empty());
     queue.until(&json!({"totals/dead": 2}));
 }
+
+/// An HTTP worker's would count. Kafka's clients expect the record again.
+#[test]
+fn late_acknowledgements_are_refused() {
+    let node = start();
+    let queue = Queue::create(&node.admin, "q", &json!({"lease_ms": 100, "backoff": {"first_ms": 500}}));
+    fill(&node.admin, 1);
+    let mut consumer = Consumer::join(&node, "first");
+    assert_eq!(consumer.fetch(&[]), [(0, 1)]);
+    queue.must("PATCH", "", &json!({"lease_ms": 600_000}));
+    queue.until(&json!({"ready": 1}));
+    let late = consumer.call(&[(0, ACCEPT)], 30_000);
+    assert_eq!((late.acknowledge_error_code, late.acquired_records.len()), (Kafka::InvalidRecordState.code(), 1));
+}
+
+#[test]
+fn an_acknowledgement_names_its_deleted_topic() {
+    let node = start();
+    Queue::create(&node.admin, "q", &json!({}));
+    fill(&node.admin, 1);
+    let mut consumer = Consumer::join(&node, "first");
+    assert_eq!(consumer.fetch(&[]), [(0, 1)]);
+    node.admin.must("DELETE", "/v1/topics/t", &json!(null)).unwrap();
+    assert_eq!(consumer.call(&[(0, ACCEPT)], 0).acknowledge_error_code, Kafka::UnknownTopicId.code());
+}

@@ -330,3 +330,19 @@ async fn the_rust_worker_keeps_its_leases() {
     assert_eq!(direct.describe_queue("q").await.unwrap().status.unwrap().totals.acknowledged, 20);
     assert!(proxy.counts().lost_answers > 0);
 }
+
+/// Two workers of one user may count their keys alike.
+#[test]
+fn a_key_belongs_to_its_worker() {
+    let node = start();
+    let queue = Queue::create(&node.admin, "q", &json!({}));
+    fill(&node.admin, 2);
+    queue.until(&json!({"ready": 2}));
+
+    let offsets = ["ann", "ben", "ann"].map(|worker| {
+        let request = Request::json("/v1/queues/q/receive", json!({"worker": worker}).to_string());
+        let answer = node.admin.send(request.header("idempotency-key", "1")).unwrap();
+        answer.json()["records"][0]["offset"].take()
+    });
+    assert_eq!(offsets, [0, 1, 0]);
+}

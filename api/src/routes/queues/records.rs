@@ -347,14 +347,14 @@ async fn seek_queue(
     let topic = topic.map(|name| read_topic("/topic", &name)).transpose()?;
     let target = match (read_start(to, timestamp, "/timestamp")?, topic, positions) {
         (Some(start), topic, None) => SeekTarget::Start(start, topic),
-        (None, None, Some(all)) => SeekTarget::Positions(all.into_iter().map(read_position).collect::<Result<_, _>>()?),
+        (None, None, Some(all)) => SeekTarget::Positions(all.iter().map(read_position).collect::<Result<_, _>>()?),
         _ => return Err(ApiError::invalid("", "exactly-one-of", "give one of to, timestamp and positions")),
     };
     state.gateway()?.seek_queue(&path.queue, target).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-fn read_position(given: QueueSeekPosition) -> Result<QueuePosition, ApiError> {
+fn read_position(given: &QueueSeekPosition) -> Result<QueuePosition, ApiError> {
     let too_large = || ApiError::invalid("/positions", "out-of-range", "offsets lie below 2^53");
     let offset = |number| Offset::new(number).ok_or_else(too_large);
     Ok(QueuePosition {

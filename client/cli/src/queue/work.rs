@@ -8,6 +8,7 @@ use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, waitid};
 use tidegate_client::queue::{Job, Verdict};
 use tokio::sync::{Notify, watch};
@@ -65,7 +66,7 @@ struct Runner<'r> {
     failed: Cell<u64>,
     /// Why the command cannot be started.
     error: Cell<Option<std::io::Error>>,
-    has_error: Notify,
+    must_stop: Notify,
 }
 
 pub(super) fn run(arguments: &Arguments, invocation: &Invocation) -> Result<(), Failure> {
@@ -77,7 +78,7 @@ pub(super) fn run(arguments: &Arguments, invocation: &Invocation) -> Result<(), 
         done: Cell::new(0),
         failed: Cell::new(0),
         error: Cell::new(None),
-        has_error: Notify::new(),
+        must_stop: Notify::new(),
     };
     invocation.block_on_to_end(Box::pin(runner.run(invocation)))?;
     if let Some(error) = runner.error.take() {
@@ -114,7 +115,7 @@ impl Runner<'_> {
         let stop = async {
             tokio::select! {
                 () = is_signalled.notified() => {}
-                () = self.has_error.notified() => {}
+                () = self.must_stop.notified() => {}
                 () = self.until_idle() => {}
             }
         };
@@ -151,13 +152,19 @@ impl Runner<'_> {
             Ok(status) => status,
             Err(error) => {
                 self.error.set(Some(error));
-                self.has_error.notify_one();
+                self.must_stop.notify_one();
                 return Verdict::Release;
             }
         };
         if status.success() {
             self.done.update(|done| done + 1);
             return Verdict::Ack;
+        }
+
+        // The command has failed because of its reader, as in `| head`. So would each further one.
+        if has_lost_reader() {
+            self.must_stop.notify_one();
+            return Verdict::Release;
         }
 
         self.failed.update(|failed| failed + 1);
@@ -169,6 +176,14 @@ impl Runner<'_> {
             Verdict::Nack { error, delay: None }
         }
     }
+}
+
+/// Whether standard output, which the commands share, is a pipe that nobody reads any more.
+fn has_lost_reader() -> bool {
+    let output = std::io::stdout();
+    let mut polled = [PollFd::new(&output, PollFlags::empty())];
+    poll(&mut polled, Some(&Timespec::default())).is_ok()
+        && polled[0].revents().intersects(PollFlags::ERR | PollFlags::HUP)
 }
 
 /// A command in a process group of its own, which a terminal's Ctrl-C does not reach. Dropping it kills the group.

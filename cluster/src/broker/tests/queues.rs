@@ -243,6 +243,21 @@ impl Machine {
         answer
     }
 
+    /// Asks for a record with a lease of 100 ms.
+    fn ask(&mut self, request: u128) -> Answer<Reply> {
+        let ask = Ask {
+            holder: "w".into(),
+            request,
+            max_records: 1,
+            per_key: 1,
+            lease_ms: 100,
+            isolates_failures: false,
+            partitions: None,
+            wait: LONG,
+        };
+        self.call(QueueCall::Work { settlements: Vec::new(), ask: Some(ask) }).unwrap()
+    }
+
     fn leased(&mut self) -> usize {
         let Ok(Answer::Now(Reply::Describe(description))) = self.call(QueueCall::Describe) else {
             panic!("no figures")
@@ -254,17 +269,7 @@ impl Machine {
 #[tokio::test(flavor = "multi_thread")]
 async fn leases_end_while_calls_keep_coming() {
     let mut machine = Machine::with(1).await;
-    let ask = Ask {
-        holder: "w".into(),
-        request: 1,
-        max_records: 1,
-        per_key: 1,
-        lease_ms: 100,
-        isolates_failures: false,
-        partitions: None,
-        wait: Duration::ZERO,
-    };
-    let _waiting = machine.call(QueueCall::Work { settlements: Vec::new(), ask: Some(ask) }).unwrap();
+    let _leased = machine.ask(1);
     assert_eq!(machine.leased(), 1);
 
     machine.step.now += Duration::from_secs(2);
@@ -281,4 +286,25 @@ async fn looks_at_a_large_queue_leave_time_for_workers() {
 
     machine.step.now += Duration::from_secs(1);
     assert!(machine.call(QueueCall::Unfinished { most: 1 }).is_ok());
+}
+
+/// No call comes while the lease and the backoff end. The task sleeps until `next_check`.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiting_worker_is_woken() {
+    let mut own = Machine::with(1).await;
+    let _leased = own.ask(1);
+    let Answer::Later { mut reply, .. } = own.ask(2) else { panic!("the worker does not wait") };
+
+    let start = own.step.now;
+    let wall = own.step.wall;
+    let worked = (0..10).find_map(|_| {
+        own.step.now = own.machine.next_check()?;
+        own.step.wall = wall.after(own.step.now - start);
+        own.machine.expire(&mut own.step);
+        own.machine.finish(&mut own.step);
+        own.machine.take_effects();
+        reply.try_recv().ok()
+    });
+    assert!(matches!(worked, Some(Reply::Work(worked)) if worked.grant.len() == 1));
+    assert!(own.step.now - start < Duration::from_secs(2));
 }

@@ -16,6 +16,7 @@ use crate::expression::Expression;
 use crate::gateway::topics::violation;
 use crate::gateway::{Gateway, NewTopic, Work};
 use crate::metadata::command::{Command, CommandRejection};
+use crate::metadata::image::MetadataImage;
 use crate::metadata::queue::{QueueDefinition, QueueId, QueueSettings, RunsAs, SigningKey, Start};
 use crate::metadata::version;
 use crate::queues::host::QueueCoordinator;
@@ -50,7 +51,7 @@ impl Gateway {
     pub async fn ensure_queue(&self, name: &GroupId, change: &QueueChange) -> Result<ChangedQueue, Error> {
         self.authorize(Operation::Read, Resource::group(name.as_str()))?;
         if !self.metadata().image.has_queues() {
-            return Err(refusal(CommandRejection::VersionTooLow { needed: version::QUEUES }));
+            return Err(refusal(&CommandRejection::VersionTooLow { needed: version::QUEUES }));
         }
 
         for _ in 0..ATTEMPTS_MAX {
@@ -65,7 +66,7 @@ impl Gateway {
                 return Ok(created);
             }
         }
-        Err(refusal(CommandRejection::QueueChanged))
+        Err(refusal(&CommandRejection::QueueChanged))
     }
 
     /// `None` if another request was faster.
@@ -136,7 +137,7 @@ impl Gateway {
                 return Ok(changed);
             }
         }
-        Err(refusal(CommandRejection::QueueChanged))
+        Err(refusal(&CommandRejection::QueueChanged))
     }
 
     /// Gives a queue that pushes a new signing key. The last one signs for another 24 hours.
@@ -158,7 +159,7 @@ impl Gateway {
                 return Ok(new);
             }
         }
-        Err(refusal(CommandRejection::QueueChanged))
+        Err(refusal(&CommandRejection::QueueChanged))
     }
 
     /// Deletes a queue and its state. Its topics stay, also that of its dead letters.
@@ -194,6 +195,11 @@ impl Gateway {
         }
 
         let image = self.metadata().image;
+        if dead_letters_return(&image, &queue) {
+            let detail = "other queues would pass the dead letters back to a topic of this one, for ever";
+            return Err(violation("/dead_letter_topic", "cycle", detail));
+        }
+
         let current = Vec::from_iter(settings.topics.iter().filter_map(|name| Some(image.topic(name.as_str())?.id)));
         queue.starts.retain(|topic, _| current.contains(topic));
         let added = settings.topics.iter().filter(is_new_topic);
@@ -252,7 +258,7 @@ impl Gateway {
         let image = self.metadata().image;
         let mut others = image.queues.values().filter(|other| other.name != *queue);
         if others.any(|other| other.settings.dead_letter_topic.as_ref() == Some(name)) {
-            return Err(refusal(CommandRejection::DeadLetterTopicInUse));
+            return Err(refusal(&CommandRejection::DeadLetterTopicInUse));
         }
 
         match image.topic(name.as_str()) {
@@ -278,16 +284,44 @@ impl Gateway {
         }
     }
 
+    /// Refuses configs that would compact the dead letters of a queue.
+    pub(in crate::gateway) fn check_keeps_dead_letters(
+        &self,
+        topic: &TopicName,
+        set: &BTreeMap<String, String>,
+    ) -> Result<(), Error> {
+        let compacts = set.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
+        let has_them = |queue: &Arc<QueueDefinition>| queue.settings.dead_letter_topic.as_ref() == Some(topic);
+        if compacts && self.metadata().image.queues.values().any(has_them) {
+            let detail = "the topic has the dead letters of a queue, and compaction would lose some";
+            return Err(violation("/config/cleanup.policy", "compacted-topic", detail));
+        }
+        Ok(())
+    }
+
     /// Returns false if the queue has changed. This node then knows of that change.
     async fn propose_queue(&self, command: Command) -> Result<bool, Error> {
         match self.broker.propose(command).await? {
             Ok(version) => self.broker.spread(version).await,
             Err(CommandRejection::QueueChanged) if self.broker.logs().confirm_metadata().await => return Ok(false),
             Err(CommandRejection::QueueChanged) => return Err(Error::NoController),
-            Err(rejection) => return Err(refusal(rejection)),
+            Err(rejection) => return Err(refusal(&rejection)),
         }
         Ok(true)
     }
+}
+
+/// Whether a dead letter of a queue can come back to it as a dead letter of others.
+fn dead_letters_return(image: &MetadataImage, queue: &QueueDefinition) -> bool {
+    let mut reached = BTreeSet::new();
+    let mut next = Vec::from_iter(&queue.settings.dead_letter_topic);
+    while let Some(topic) = next.pop() {
+        if reached.insert(topic) {
+            let readers = image.queues.values().filter(|it| it.id != queue.id && it.settings.topics.contains(topic));
+            next.extend(readers.filter_map(|reader| reader.settings.dead_letter_topic.as_ref()));
+        }
+    }
+    queue.settings.topics.iter().any(|topic| reached.contains(topic))
 }
 
 fn new_key() -> Result<SigningKey, Error> {
@@ -296,7 +330,7 @@ fn new_key() -> Result<SigningKey, Error> {
     Ok(SigningKey { bytes, ends_at: None })
 }
 
-fn refusal(rejection: CommandRejection) -> Error {
+fn refusal(rejection: &CommandRejection) -> Error {
     match rejection {
         CommandRejection::DeadLetterTopicInUse => violation("/dead_letter_topic", "in-use", rejection.to_string()),
         CommandRejection::QueueChanged => Error::Overloaded { what: "changes of the queue" },

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidegate_types::record::Header;
-use tidegate_types::record::schedule::Schedule;
+use tidegate_types::record::schedule::{self, Schedule};
 use tidegate_types::{Encoding, Limits, PartitionIndex, Record, TopicName};
 use tokio::time::sleep;
 
@@ -159,7 +159,7 @@ impl Gateway {
             (header::TIMESTAMP, record.timestamp.millis().to_string()),
         ];
         let own = record.headers.iter().filter(|header| !header::ALL.contains(&header.name));
-        let headers = Vec::from_iter(own.chain(as_headers(&added)));
+        let headers = Vec::from_iter(own.map(without_effect).chain(as_headers(&added)));
 
         let Address { source: SourceIndex(source), offset } = letter.address;
         let Record { key, value, encoding, .. } = record;
@@ -223,6 +223,18 @@ impl Gateway {
         produce.push(letter)?;
         produce.submit()
     }
+}
+
+/// Renames a header that would delay or end the copy in a queue that reads the dead letters.
+fn without_effect(header: Header<'_>) -> Header<'_> {
+    let is_priority = || schedule::decimal(header.value).is_some_and(|level: u8| level <= schedule::PRIORITY_MAX);
+    let name = match header.name {
+        schedule::DELIVER_AT => "tg-original-deliver-at",
+        schedule::EXPIRES_AT => "tg-original-expires-at",
+        schedule::PRIORITY if !is_priority() => "tg-original-priority",
+        name => name,
+    };
+    Header { name, ..header }
 }
 
 fn as_headers<'h>(texts: &'h [(&'static str, String)]) -> impl Iterator<Item = Header<'h>> {

@@ -90,7 +90,7 @@ impl<'r> Reader<'r> {
     /// The log cannot be read now, or is damaged.
     pub(super) async fn get(&mut self, Address { source, offset }: Address) -> Result<Result<QueueRecord, End>, Error> {
         let named = self.sources.get(&source).ok_or(Error::LeaderUnavailable)?;
-        if !self.open.get(&source).is_some_and(|open| offset < open.kept.end) {
+        if self.open.get(&source).is_none_or(|open| offset >= open.kept.end) {
             let opened = Box::pin(self.gateway.open_source(named, offset)).await?;
             self.open.insert(source, opened);
         }

@@ -114,7 +114,11 @@ fn dead_letter_topic_of(name: &GroupId) -> Option<TopicName> {
 
 /// # Errors
 /// [`Error::Invalid`].
-pub(super) fn within<T: PartialOrd + Display>(pointer: &str, value: T, range: RangeInclusive<T>) -> Result<(), Error> {
+pub(super) fn within<T: PartialOrd + Display + Copy>(
+    pointer: &str,
+    value: T,
+    range: RangeInclusive<T>,
+) -> Result<(), Error> {
     if range.contains(&value) {
         return Ok(());
     }

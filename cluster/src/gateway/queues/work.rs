@@ -256,7 +256,9 @@ impl Gateway {
     fn ask_of(&self, queue: &QueueDefinition, request: &ReceiveRequest) -> Result<Ask, Error> {
         let secret = self.secret()?;
         let caller = self.caller().to_string();
-        let half = |key: &str, part: &[u8]| secret.derive_id(HASH_KIND, &[part, caller.as_bytes(), key.as_bytes()]);
+        let half = |key: &str, part: &[u8]| {
+            secret.derive_id(HASH_KIND, &[part, caller.as_bytes(), request.worker.as_bytes(), key.as_bytes()])
+        };
         let hash =
             |key: &str| Uuid::from_u64_pair(half(key, b"high").cast_unsigned(), half(key, b"low").cast_unsigned());
         Ok(Ask {

@@ -217,6 +217,7 @@ impl Gateway {
         let partition_count = topic.partition_count();
         let count = added_partitions(partition_count, change.partitions)?.len();
         let (set, unset) = split_configs(change.config)?;
+        self.check_keeps_dead_letters(&topic.name, &set)?;
         self.check_chosen(chosen.as_ref(), count, topic.replication_factor)?;
 
         let added = chosen.unwrap_or_else(|| self.place_replicas(Some(topic.id), count, topic.replication_factor));

@@ -13,7 +13,7 @@ from jobs import FAILED, PASSED, SKIPPED, Job, execute, install
 PARALLEL = 16
 MEASURES_TIME = True
 # A test ends at its first failure, so these long ones run part by part.
-SPLIT = ["0081", "0103", "0113"]
+SPLIT = ["0081", "0103", "0113", "0172", "0177", "0179"]
 # They start many JVMs, and are not about groups.
 CLASSIC_ONLY = ["0052", "0077", "0098"]
 CONSUMER = r"subscribe|commit|test_consume_msgs_easy"

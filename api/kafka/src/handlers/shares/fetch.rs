@@ -93,7 +93,7 @@ pub(crate) async fn fetch(context: &Context, request: ShareFetchRequest) -> Resu
             session.partitions.remove(&PartitionKey { topic_id: topic.topic_id, index: *index });
         }
     }
-    let verdicts = read_verdicts(session, &batches, &mut answers);
+    let verdicts = read_verdicts(context, session, &batches, &mut answers);
     let mut lease_ms = session.queue.settings.lease_ms;
 
     match receive_request(context, session, &request, &mut answers).filter(|_| epoch != CLOSE) {
@@ -128,7 +128,7 @@ pub(crate) async fn acknowledge(context: &Context, request: ShareAcknowledgeRequ
     };
 
     let lease_ms = session.queue.settings.lease_ms;
-    let verdicts = read_verdicts(session, &batches, &mut answers);
+    let verdicts = read_verdicts(context, session, &batches, &mut answers);
     settle(context, &mut slot, verdicts, epoch, &mut answers).await;
     answers.of_acknowledge(lease_ms, context.version)
 }
@@ -166,7 +166,12 @@ fn enter<'s>(
 
 /// An invalid batch leaves out all batches of its partition. Offsets that the session does not hold are an error of
 /// their partition, but the others count.
-fn read_verdicts(session: &mut ShareSession, batches: &[Batch<'_>], answers: &mut Answers) -> Verdicts {
+fn read_verdicts(
+    context: &Context,
+    session: &mut ShareSession,
+    batches: &[Batch<'_>],
+    answers: &mut Answers,
+) -> Verdicts {
     let count = |batch: &Batch<'_>| usize::try_from(batch.last.checked_sub(batch.first)?).ok()?.checked_add(1);
     let is_valid = |batch: &Batch<'_>| {
         let fits = count(batch).is_some_and(|count| batch.types.len() == 1 || batch.types.len() == count);
@@ -179,8 +184,13 @@ fn read_verdicts(session: &mut ShareSession, batches: &[Batch<'_>], answers: &mu
 
     let mut verdicts = Verdicts::default();
     let renewed_until = Instant::now() + Duration::from_millis(session.queue.settings.lease_ms.into());
+    let image = context.gateway.metadata().image;
     for batch in batches.iter().filter(|batch| !invalid.contains(&batch.at)) {
         let held = session.take(batch.at, batch.first..batch.last + 1);
+        if image.topic_by_id(TopicId::new(batch.at.topic_id)).is_none() {
+            answers.of(batch.at).refuse(Kafka::UnknownTopicId.code(), &"there is no such topic");
+        }
+
         let gaps =
             if batch.types == [0] { count(batch) } else { Some(batch.types.iter().filter(|it| **it == 0).count()) };
         if Some(held.len() + gaps.unwrap_or(0)) < count(batch) {

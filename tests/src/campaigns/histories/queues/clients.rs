@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::check::{Delivery, History, Payload, QUEUES, Settlement, Time};
-use crate::campaigns::histories::events::{Load, TOPIC};
+use crate::campaigns::histories::events::{Load, TABLE, TOPIC};
 use crate::http::{Answer, Request, read_answer};
 use crate::nodes::Addresses;
 use crate::proxy::Random;
@@ -132,6 +132,10 @@ impl Client {
                 self.abort(&records);
                 continue;
             }
+
+            // Some faults wait for a compaction of the table, which needs new records.
+            let row = json!({"records": [{"key": self.random.below(10).to_string(), "value": 0}]});
+            let _ = self.post(&format!("/v1/topics/{TABLE}/records"), &row, None, false);
 
             let sent = Instant::now();
             let written =
