@@ -20,10 +20,9 @@ const OFFSET: HeaderName = HeaderName::from_static("record-offset");
 const DELIVERY: HeaderName = HeaderName::from_static("delivery");
 
 /// The fields that a delivery adds to a record.
-#[derive(Debug, Serialize)]
+#[derive(Debug)]
 pub(crate) struct DeliveryFields<'j> {
     id: &'j str,
-    #[serde(skip_serializing_if = "Option::is_none")]
     receipt: Option<&'j str>,
     delivery: u32,
 }
@@ -35,6 +34,30 @@ impl<'j> DeliveryFields<'j> {
 
     pub(crate) fn without_receipt(job: &'j Job) -> Self {
         Self { receipt: None, ..Self::of(job) }
+    }
+}
+
+/// The fields that follow those of a record.
+pub(crate) trait MoreFields {
+    /// Writes them with a comma before them, and closes the object.
+    fn put(&self, out: &mut Vec<u8>);
+}
+
+impl<T: Serialize> MoreFields for T {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.extend(further_fields(self));
+    }
+}
+
+/// Ids and receipts need no escapes.
+impl MoreFields for DeliveryFields<'_> {
+    fn put(&self, out: &mut Vec<u8>) {
+        let mut number = itoa::Buffer::new();
+        let receipt = self.receipt.map_or(["", ""], |receipt| [r#"","receipt":""#, receipt]);
+        let delivery = [r#"","delivery":"#, number.format(self.delivery), "}"];
+        for text in [r#","id":""#, self.id].into_iter().chain(receipt).chain(delivery) {
+            out.extend_from_slice(text.as_bytes());
+        }
     }
 }
 
@@ -71,7 +94,7 @@ impl JobWriter {
     ///
     /// # Errors
     /// [`Error::Overloaded`].
-    pub(crate) fn push(&mut self, record: &QueueRecord, more: &impl Serialize) -> Result<(), Error> {
+    pub(crate) fn push(&mut self, record: &QueueRecord, more: &impl MoreFields) -> Result<(), Error> {
         self.begin(record);
         self.writer.write(&mut self.out, &record.record.get())?;
         self.add_fields(more);
@@ -79,7 +102,7 @@ impl JobWriter {
     }
 
     /// As [`JobWriter::push`], without the value and the headers.
-    pub(crate) fn push_omitted(&mut self, record: &QueueRecord, more: &impl Serialize, bytes: usize) {
+    pub(crate) fn push_omitted(&mut self, record: &QueueRecord, more: &impl MoreFields, bytes: usize) {
         self.begin(record);
         self.writer.write_omitted(&mut self.out, &record.record.get(), &record.partition, bytes);
         self.add_fields(more);
@@ -104,12 +127,9 @@ impl JobWriter {
         self.writer.begin_partition(Some(&at.topic), at.partition, Encoding::Unknown);
     }
 
-    fn add_fields(&mut self, more: &impl Serialize) {
+    fn add_fields(&mut self, more: &impl MoreFields) {
         self.out.pop();
-        let brace = self.out.len();
-        // Strings and numbers can always be written.
-        let _ = serde_json::to_writer(&mut self.out, more);
-        self.out[brace] = b',';
+        more.put(&mut self.out);
     }
 }
 

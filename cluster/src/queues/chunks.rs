@@ -142,6 +142,12 @@ impl Chunks {
         }
     }
 
+    /// Drops a chunk that no worker needs soon. It counts until its turn to go.
+    pub(crate) fn forget(&self, log: LogVersion, end: Offset) {
+        let Self(kept) = self;
+        kept.lock().chunks.get_mut(&log).and_then(|chunks| chunks.remove(&end));
+    }
+
     pub(crate) fn log(&self, of: &PartitionRef) -> Option<LogHandle> {
         let Self(kept) = self;
         kept.lock().logs.get(of).cloned()

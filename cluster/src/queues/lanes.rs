@@ -158,7 +158,7 @@ impl Lanes {
         self.untried += lane.backlog.len();
         self.backlog_bytes += lane.backlog.memory();
 
-        let first_held = self.held.range((id, 0)..=(id, u64::MAX)).next();
+        let first_held = self.held.range((id, 0)..).next().filter(|((lane, _), _)| *lane == id);
         let first_ready = match first_held {
             Some((_, held)) => held.is_ready.then_some(held.address),
             None => lane.backlog.iter().next().map(|record| record.address),

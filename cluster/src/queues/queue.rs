@@ -150,9 +150,8 @@ impl Queue {
         self.state.apply(&event).expect("a decision fits the state from which it was made");
         match &event {
             Event::Leased { records, .. } => records.iter().for_each(|address| self.renew(*address)),
-            Event::Moved { address, .. } | Event::Finished { address, .. } | Event::Locked { address, .. } => {
-                self.renew(*address);
-            }
+            Event::Moved { address, .. } | Event::Locked { address, .. } => self.renew(*address),
+            Event::Finished { address, .. } => self.deadlines.remove(*address),
             _ => {}
         }
         self.events.push(event);
@@ -171,13 +170,14 @@ impl Queue {
 
     /// Lets the lease of a record run from now on, if it has one. A lease does not run during a transaction.
     pub(super) fn renew(&mut self, address: Address) {
-        self.deadlines.remove(address);
         if let Some(tried) = self.state.tried.get(&address)
             && let Stage::Leased { length_ms } = tried.stage
             && !self.state.locks.contains_key(&address)
         {
             let at = self.now.instant + Duration::from_millis(length_ms.into());
             self.deadlines.insert(Deadline { at, serial: tried.serial, address });
+        } else {
+            self.deadlines.remove(address);
         }
     }
 }
@@ -207,8 +207,10 @@ impl Deadlines {
     }
 
     fn insert(&mut self, deadline: Deadline) {
+        if let Some(earlier) = self.by_address.insert(deadline.address, deadline) {
+            self.by_time.remove(&earlier);
+        }
         self.by_time.insert(deadline);
-        self.by_address.insert(deadline.address, deadline);
     }
 
     fn remove(&mut self, address: Address) {

@@ -297,7 +297,8 @@ impl State {
     }
 
     fn drop_if_unused(&mut self, lease: Option<u64>) {
-        let unused = lease.filter(|number| self.leased(*number).next().is_none());
+        let next_in_use = |from: u64| self.by_lease.range((from, 0)..).next().map(|((number, _), _)| *number);
+        let unused = lease.filter(|number| next_in_use(*number) != Some(*number));
         if let Some(request) = unused.and_then(|number| self.leases.remove(&number)?.request) {
             self.lease_of_request.remove(&request);
         }

@@ -1,6 +1,7 @@
 //! Reads the records at the addresses that a coordinator names.
 
 use std::collections::BTreeMap;
+use std::fmt::Write as _;
 use std::sync::Arc;
 
 use tidegate_types::record::schedule::decimal;
@@ -20,6 +21,7 @@ use crate::subscription::LogHandle;
 
 /// The bytes of one read for a worker. Its next records, and those of other workers, are likely among them.
 const READ_BYTES: usize = 128 << 10;
+const ID_BYTES_MAX: usize = 64;
 
 /// The headers of a dead letter. The first six are Kafka's (KIP-1191).
 pub(super) mod header {
@@ -124,16 +126,16 @@ fn plain(
     let topic_id = topic.public_id().get();
     let timestamp = record.timestamp.millis().to_be_bytes();
     let hash = secret.derive_id(HASH_KIND, &[queue.name.as_str().as_bytes(), topic_id.as_bytes(), &timestamp]);
-    QueueRecord {
-        id: format!("{hash:016x}-{partition}-{}", record.offset),
-        partition: TopicPartition { topic: topic.name.clone(), partition },
-        record: record.into(),
-    }
+    let mut id = String::with_capacity(ID_BYTES_MAX);
+    // A text can always be written to.
+    let _ = write!(id, "{hash:016x}-{partition}-{}", record.offset);
+    QueueRecord { id, partition: TopicPartition { topic: topic.name.clone(), partition }, record: record.into() }
 }
 
 /// `None` unless a queue has written the dead letter as the copy of a record.
 fn original_of(letter: &Record<'_>) -> Option<QueueRecord> {
-    let is_id = |id: &&str| id.len() <= 64 && id.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    let is_id =
+        |id: &&str| id.len() <= ID_BYTES_MAX && id.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
     let id = text_header(letter, header::ID).filter(is_id)?.to_owned();
     let topic = TopicName::new(text_header(letter, header::TOPIC)?).ok()?;
     let partition = PartitionIndex::new(decimal(header_of(letter, header::PARTITION))?);

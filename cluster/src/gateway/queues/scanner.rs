@@ -246,7 +246,16 @@ impl Scanner<'_> {
                 Err(error) => self.fail(planned, &error),
             }
         }
+        let ends = Vec::from_iter(all.iter().map(|read| read.chunk.offsets.end));
         findings.scans = self.judge(all).await.unwrap_or_default();
+
+        let now = self.node.now();
+        for (scan, end) in findings.scans.iter().zip(ends) {
+            let is_delayed = !scan.records.is_empty() && scan.records.iter().all(|record| record.due > Some(now));
+            if let Some(open) = self.logs.get(&scan.source).filter(|_| is_delayed && scan.offsets.end == end) {
+                self.node.broker.chunks().forget(open.log.version(), end);
+            }
+        }
         findings
     }
 

@@ -115,6 +115,9 @@ pub fn delayed(records: u64, window: Duration) -> anyhow::Result<String> {
     must(&nodes, "PATCH", "/v1/queues/q", &json!({"paused": false}))?;
     until(&nodes, "q", |status| status["unread"] == 0)?;
     let grown = resident()?.saturating_sub(before);
+    // The allocator returns the buffers of the scan after a while.
+    std::thread::sleep(Duration::from_millis(first_due.saturating_sub(now_ms() + 1_000)));
+    let kept = resident()?.saturating_sub(before);
 
     let survivor = victim % 3 + 1;
     let mut killed_at = 0;
@@ -140,9 +143,10 @@ pub fn delayed(records: u64, window: Duration) -> anyhow::Result<String> {
     Ok(format!(
         "{records} delayed records within {window:?}: {} deliveries, none early; late by p50 {p50} ms, p99 {p99} ms, at \
          most {most} ms; before the kill p99 {} ms; no delivery for {failover} ms after it; the coordinator has grown by \
-         {} bytes for each",
+         {} bytes for each after its scan, and by {} before the first is due",
         got.len(),
         calm.get(calm.len() * 99 / 100).unwrap_or(&0),
         grown / records,
+        kept / records,
     ))
 }
