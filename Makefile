@@ -83,10 +83,10 @@ verify: setup-test ## Everything a reviewer checks, read-only: format, lints, te
 fix: setup ## Rewrite what can be rewritten: format, lints, openapi.json, the guide's tables
 	tests/cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 	$(CARGO) fmt --all
-	cd web-console && $(WITH_NODEJS) node_modules/.bin/prettier --log-level warn --write src tests *.ts '!src/generated'
+	cd web-console && $(WITH_NODEJS) node_modules/.bin/prettier --log-level warn --write src tests *.ts
 	$(MAKE) --no-print-directory openapi docs
 
-openapi: setup-python ## Write openapi/openapi.json anew from the handlers, its copy in 3.0.3, and asyncapi.json
+openapi: setup-python ## Write openapi/openapi.json anew from the handlers, its copy in 3.0.3, asyncapi.json, and the generated files of sdk
 	tests/cargo build --workspace --example openapi
 	$(TEST_BIN)/examples/openapi > openapi/openapi.json.new
 	"$(TIDEGATE_VENV)/bin/python" openapi/downconvert.py openapi/openapi.json.new > openapi/openapi-3.0.3.json.new
@@ -94,6 +94,7 @@ openapi: setup-python ## Write openapi/openapi.json anew from the handlers, its 
 	mv openapi/asyncapi.json.new openapi/asyncapi.json
 	mv openapi/openapi.json.new openapi/openapi.json
 	mv openapi/openapi-3.0.3.json.new openapi/openapi-3.0.3.json
+	"$(TIDEGATE_VENV)/bin/python" sdk/generate.py
 
 clients: setup-test ## Make clients in TypeScript, Python, Go and Java from the contract; they come to target/clients (URL=http://… tries them on a node)
 	@for language in typescript python go java; do openapi/client.sh $$language $(URL) || [ $$? = 75 ] || exit 1; done
@@ -155,6 +156,9 @@ bench/kafka-protocol: node ## Measure beside Kafka with Kafka's own tools on bot
 bench/queues: benches ## Measure workers beside Kafka's share groups and NATS JetStream; needs nats-server (ARGS="--rounds 3")
 	@.ci/setup kafka
 	@exec tests/benches/scripts/queues.py $(BIN) $(ARGS)
+
+bench/sdk: setup-test node ## Measure the clients in Python and TypeScript beside kafka-python and kafkajs (ARGS="--rounds 5")
+	@$(WITH_NODEJS) tests/benches/scripts/sdk.py $(BIN)/tidegate $(ARGS)
 
 bench/commits: node ## Measure transactions beside Kafka and a plain produce (ROUNDS=3; ARGS=--alone leaves Kafka out)
 	@.ci/setup kafka

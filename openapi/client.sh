@@ -3,37 +3,17 @@
 # Usage: openapi/client.sh typescript|python|go|java [URL…]
 #   URL      a node to run the program on, as http://127.0.0.1:8080; without one the client is only made and compiled
 #   FOLDER   (environment) where to put it; default: clients/LANGUAGE in cargo's target folder
-# Ends with 75, and says why, if this machine lacks the language's tools or cannot download the generator.
+# Ends with 75, and says why, if this machine lacks the language's tools.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(dirname "$here")
 language="${1:-}"
 shift || true
 folder="${FOLDER:-${CARGO_TARGET_DIR:-$root/target}/clients/$language}"
-# The generators for Go and Java with what their clients need. They are kept outside the clone, for all clones.
-tools="${XDG_CACHE_HOME:-$HOME/.cache}/tidegate/$language"
 
 lacks() {
     echo "$*" >&2
     exit 75
-}
-
-# fetched NAMES FUNCTION FILE…: has FUNCTION fill $tools anew, in a folder beside it, unless that was done with these FILEs. What
-# FUNCTION does is one chain of `&&`, since `set -e` does not hold there.
-# Another process may do the same at the same time: whoever is first wins.
-fetched() {
-    local name=$1 fetch=$2 want new
-    shift 2
-    want=$({ declare -f "$fetch"; cat "$@"; } | cksum)
-    [ "$(cat "$tools/.done" 2>/dev/null)" = "$want" ] && return
-    echo "client.sh: fetching $name into $tools" >&2
-    mkdir -p "$(dirname "$tools")"
-    new=$(mktemp -d "$tools.XXXXXX")
-    trap "rm -rf '$new'" EXIT
-    "$fetch" "$new" > "$new/log" 2>&1 || lacks "$name cannot be fetched or built: $(tail -n 5 "$new/log")"
-    echo "$want" > "$new/.done"
-    rm -rf "$tools"
-    mv -T "$new" "$tools" 2>/dev/null || [ "$(cat "$tools/.done")" = "$want" ]
 }
 
 # unchanged FILE…: whether the client in this folder was made of the same contract, program and FILEs (those that pin the tools).
@@ -54,9 +34,11 @@ typescript() {
     packages=$(cd "$packages" && pwd)
     cd "$folder"
     program=("$packages/bin/node" build/example.js)
-    unchanged "$here/package-lock.json" "$here/typescript/live/"*.ts && return
+    unchanged "$here/package-lock.json" "$root/sdk/typescript/src/"{live/frames,types}.ts && return
     rm -rf client build live
-    cp -R "$here/typescript/"{example.ts,contract.ts,live,tsconfig.json} .
+    mkdir live
+    cp "$here/typescript/"{example.ts,contract.ts,tsconfig.json} "$root/sdk/typescript/src/types.ts" .
+    cp "$root/sdk/typescript/src/live/frames.ts" live
     echo '{"type": "commonjs", "private": true}' > package.json
     "$packages/bin/node" "$packages/node_modules/@hey-api/openapi-ts/bin/run.js" -i "$here/openapi.json" -o client \
         -p @hey-api/client-fetch @hey-api/typescript @hey-api/sdk --silent --no-log-file
@@ -82,44 +64,47 @@ python() {
     "$bin/python" -m mypy --no-error-summary --follow-imports=silent --python-executable "$bin/python" --cache-dir .mypy_cache example.py
 }
 
-# The generator is built once, and what only its build needs is thrown away: 250 MB.
-fetch_go() {
-    GOBIN="$1/bin" GOCACHE="$1/once/build" GOMODCACHE="$1/once/modules" GOFLAGS=-modcacherw \
-        go install -ldflags="-s -w" github.com/oapi-codegen/oapi-codegen/v2/cmd/oapi-codegen@v2.9.0 &&
-        rm -rf "$1/once" &&
-        cd "$here/go" &&
-        GOMODCACHE="$1/modules" GOFLAGS=-modcacherw go mod download
+# Copies a package of sdk, so that its build leaves nothing in the source tree.
+copy_package() {
+    rm -rf sdk openapi
+    mkdir sdk openapi
+    cp -R "$root/sdk/$language" sdk
+    cp "$here/openapi.json" openapi
 }
 
+# The steps are those of docs/guide/go.md.
 go_() {
     command -v go > /dev/null || lacks "there is no Go"
-    fetched "oapi-codegen" fetch_go "$here/go/go.sum"
     cd "$folder"
     program=(./example)
-    unchanged && return
-    rm -rf tidegate
-    mkdir tidegate
-    cp "$here/go/"{go.mod,go.sum,main.go,oapi-codegen.yaml} .
-    "$tools/bin/oapi-codegen" -config oapi-codegen.yaml "$here/openapi.json"
-    GOMODCACHE="$tools/modules" GOFLAGS="-modcacherw -mod=readonly" GOPROXY=off go build -ldflags="-s -w" -o example .
+    orders=(./orders)
+    unchanged "$root/sdk/go/"{go.sum,doc.go,example/main.go} && return
+    copy_package
+    go -C sdk/go generate
+
+    rm -rf app
+    mkdir -p app/orders
+    cp "$here/go/main.go" app
+    cp sdk/go/example/main.go app/orders
+    go -C app mod init app 2> /dev/null
+    go -C app mod edit -replace tidegate.dev/tidegate=../sdk/go
+    go -C app get tidegate.dev/tidegate@v0.0.0
+    go -C app build -o ../example .
+    go -C app build -o ../orders ./orders
 }
 
-fetch_java() {
-    mvn -q -B -f "$here/java/pom.xml" -Dmaven.repo.local="$1/once" -Dtools="$1" initialize && rm -rf "$1/once"
-}
-
+# The steps are those of docs/guide/java.md.
 java_() {
     command -v javac > /dev/null || lacks "there is no Java compiler"
     command -v mvn > /dev/null || lacks "there is no Maven"
-    fetched "openapi-generator" fetch_java "$here/java/pom.xml"
     cd "$folder"
-    program=(java -XX:TieredStopAtLevel=1 -cp "classes:$tools/lib/*" Example)
-    unchanged && return
-    rm -rf client classes
-    java -XX:TieredStopAtLevel=1 -jar "$tools"/generator/*.jar generate -i "$here/openapi.json" -g java -o client \
-        -c "$here/java/openapi-generator.yaml" > generator.log 2>&1 || { cat generator.log >&2; exit 1; }
-    find client/src/main/java -name '*.java' > sources
-    javac -J-XX:TieredStopAtLevel=1 -proc:none -nowarn -cp "$tools/lib/*" -d classes @sources "$here/java/Example.java"
+    local java=(java -XX:TieredStopAtLevel=1 -cp "classes:sdk/java/target/*:sdk/java/target/dependency/*")
+    program=("${java[@]}" Example)
+    orders=("${java[@]}" Orders)
+    unchanged "$root/sdk/java/"{pom.xml,example/Orders.java} && return
+    copy_package
+    mvn -q -B -f sdk/java install dependency:copy-dependencies > maven.log 2>&1 || { tail -n 30 maven.log >&2; exit 1; }
+    javac -cp "sdk/java/target/*:sdk/java/target/dependency/*" -d classes "$here/java/Example.java" sdk/java/example/Orders.java
 }
 
 case "$language" in
@@ -137,3 +122,5 @@ echo "$made_of" > .made
 for url in "$@"; do
     "${program[@]}" "${url%/}"
 done
+# The example of the guide has to go on to the second address.
+[ -z "${orders:-}" ] || [ $# = 0 ] || [ "$("${orders[@]}" "http://127.0.0.1:9,${1%/}")" = "ann tea" ]

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the console into `dist`, unless that was done with the same sources. Needs node and npm; `.ci/setup console` provides them.
+# Builds the console and the module `tidegate.js` into `dist`, unless that was done with the same sources. Needs node and npm; `.ci/setup console` provides them.
 set -euo pipefail
 cd "$(dirname "$0")"
 
@@ -11,13 +11,14 @@ if [ "$(cat node_modules/.packages 2>/dev/null)" != "$packages" ]; then
 fi
 
 sources() {
-    find src ../openapi/typescript/live -type f ! -path 'src/generated/*' | LC_ALL=C sort
-    printf '%s\n' ../openapi/openapi.json build.sh index.html package-lock.json tsconfig.json vite.config.ts
+    find src ../sdk/typescript/src -type f | LC_ALL=C sort
+    printf '%s\n' build.sh index.html package-lock.json tsconfig.json vite.config.ts
 }
 want=$(sources | xargs cksum | cksum)
-[ "$(cat dist/.sources 2>/dev/null)" != "$want" ] || [ ! -d src/generated ] || exit 0
+[ "$(cat dist/.sources 2>/dev/null)" != "$want" ] || exit 0
 
 echo "setup: building the console" >&2
-node_modules/.bin/openapi-ts -i ../openapi/openapi.json -o src/generated -p @hey-api/client-fetch @hey-api/typescript @hey-api/sdk --silent --no-log-file
 NODE_ENV=production node_modules/.bin/vite build --logLevel warn
+node_modules/.bin/rolldown ../sdk/typescript/src/index.ts --minify --file dist/tidegate.js > /dev/null
+gzip -9 -n dist/tidegate.js
 echo "$want" > dist/.sources

@@ -13,7 +13,7 @@ use crate::auth::secret::Secret;
 use crate::auth::token_source::TokenSource;
 use crate::error::Error;
 use crate::transport::Transport;
-use crate::transport::address::{is_encrypted, parse_server};
+use crate::transport::address::{is_encrypted, parse_server, split_servers};
 use crate::transport::call::{Answer, Call, Page};
 use crate::transport::headers::RequestHeaders;
 use crate::transport::routing::Router;
@@ -163,7 +163,8 @@ impl ClientBuilder {
 }
 
 impl Client {
-    /// Returns a client of one server, such as `https://events.example.org` or `127.0.0.1:8080`.
+    /// Returns a client of a server, such as `https://events.example.org`, or of several with commas between them, such
+    /// as `10.0.0.1:8080,10.0.0.2:8080`.
     ///
     /// # Errors
     /// As [`ClientBuilder::build`].
@@ -174,7 +175,7 @@ impl Client {
     /// Returns a builder, which can add servers, credentials and headers, and set the time limit.
     pub fn builder(server: &str) -> ClientBuilder {
         ClientBuilder {
-            servers: vec![server.to_owned()],
+            servers: split_servers(server),
             headers: RequestHeaders::default(),
             certificates: tls::Certificates::default(),
             tokens: None,

@@ -1,11 +1,13 @@
 //! Reads records as JSON, as stored batches or as a single value, and the offsets of a partition.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use tidegate_types::limits::BATCH_DECOMPRESSED_BYTES_MAX;
 use tidegate_types::{Offset, StoredBatch, StoredBatches};
 
@@ -20,6 +22,9 @@ const FETCH_BYTES_MAX: u64 = 64 << 20;
 pub(crate) const JSON_RECORD_BYTES: usize = 6 * BATCH_DECOMPRESSED_BYTES_MAX + (2 << 20);
 /// Bytes of a page besides its records.
 const JSON_AROUND_BYTES: usize = 4 << 10;
+/// The size of a page of filtered records, and their number.
+const FILTERED_BYTES: usize = 4 << 20;
+const FILTERED_RECORDS: usize = 10_000;
 
 /// Where reading starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -312,6 +317,17 @@ pub(crate) fn offsets_call(topic: &str, partition: u32, query: Option<OffsetQuer
     }
 }
 
+/// The records that a filter has found.
+#[derive(Debug, Clone, PartialEq)]
+pub struct MatchingRecords {
+    /// The records, by offset in each partition; may be empty.
+    pub records: Vec<Record>,
+    /// The offset of each partition for the next call.
+    pub next_offsets: BTreeMap<u32, u64>,
+    /// Whether the filter has seen all readable records.
+    pub is_caught_up: bool,
+}
+
 impl Client {
     /// Returns records of one partition. Waits for them if [`Fetch::max_wait`] is set.
     ///
@@ -320,6 +336,77 @@ impl Client {
     /// inconsistent response; errors of any call.
     pub async fn fetch(&self, topic: &str, partition: u32, fetch: &Fetch) -> Result<FetchedRecords, Error> {
         FetchedRecords::read(&self.send(&records_call(topic, partition, fetch)).await?, fetch.start())
+    }
+
+    /// Returns the next records for which the CEL expression `filter` is true. `offsets` has the first offset of each
+    /// partition. The call waits up to `max_wait` for any record, matching or not.
+    ///
+    /// # Errors
+    /// A problem `validation-failed` for an invalid expression; else as [`Client::fetch`].
+    pub async fn fetch_matching(
+        &self,
+        topic: &str,
+        offsets: &BTreeMap<u32, u64>,
+        filter: &str,
+        max_wait: Duration,
+    ) -> Result<MatchingRecords, Error> {
+        #[derive(Deserialize)]
+        struct Position {
+            partition: u32,
+            next_offset: u64,
+        }
+        #[derive(Deserialize)]
+        struct Page {
+            records: Vec<Record>,
+            partitions: Vec<Position>,
+            caught_up: bool,
+        }
+
+        let start = |(partition, offset)| json!({"topic": topic, "partition": partition, "next_offset": offset});
+        let body = json!({
+            "partitions": Value::from_iter(offsets.iter().map(start)), "filter": filter,
+            "max_wait_ms": max_wait.as_millis(), "max_records": FILTERED_RECORDS, "max_bytes": FILTERED_BYTES,
+        });
+        let call = Call::new(Method::POST, ["fetch"]).json(&body)?;
+        let call = call.bounded(ResponseLimit::Bytes(FILTERED_BYTES + JSON_RECORD_BYTES));
+        let limit = self.router().transport().timeout_of(&call) + max_wait;
+
+        let page: Page = self.send(&call.within(limit)).await?.json()?;
+        let next_offsets = page.partitions.iter().map(|at| (at.partition, at.next_offset)).collect();
+        Ok(MatchingRecords { records: page.records, next_offsets, is_caught_up: page.caught_up })
+    }
+
+    /// Returns the newest `count` records at some offsets of a partition for which `filter` is true, the oldest first.
+    ///
+    /// # Errors
+    /// As [`Client::fetch_matching`].
+    pub async fn last_matching(
+        &self,
+        topic: &str,
+        (partition, offsets): (u32, Range<u64>),
+        filter: &str,
+        count: usize,
+    ) -> Result<Vec<Record>, Error> {
+        #[derive(Deserialize)]
+        struct Page {
+            records: Vec<Record>,
+            ranges: Vec<Value>,
+        }
+
+        let mut ranges = vec![json!({"partition": partition, "from_offset": offsets.start, "to_offset": offsets.end})];
+        let mut records = Vec::new();
+        while records.len() < count && !ranges.is_empty() {
+            let most = FILTERED_RECORDS.min(count - records.len());
+            let body = json!({"ranges": ranges, "filter": filter, "order": "newest", "max_records": most});
+            let call = Call::new(Method::POST, ["topics", topic, "search"]).json(&body)?;
+            let limit = ResponseLimit::Bytes(FILTERED_BYTES + JSON_RECORD_BYTES);
+
+            let page: Page = self.send(&call.bounded(limit)).await?.json()?;
+            records.extend(page.records);
+            ranges = page.ranges;
+        }
+        records.reverse();
+        Ok(records)
     }
 
     /// Returns the offsets that hold the last `records` records of a partition. The range ends at the last stable

@@ -38,6 +38,7 @@ pub struct Follower {
     topic: String,
     /// Where the next socket begins.
     from: Value,
+    filter: Option<String>,
     socket: Option<Socket>,
 }
 
@@ -54,10 +55,24 @@ impl Client {
     /// # Errors
     /// Errors of any call; a problem `malformed-header` if a proxy does not pass WebSockets on.
     pub async fn follow(&self, topic: &str, offsets: impl IntoIterator<Item = (u32, u64)>) -> Result<Follower, Error> {
+        self.follow_matching(topic, offsets, None).await
+    }
+
+    /// As [`Client::follow`], but returns only records for which the CEL expression `filter` is true.
+    ///
+    /// # Errors
+    /// As [`Client::follow`]. An invalid expression is an error of [`Follower::next`].
+    pub async fn follow_matching(
+        &self,
+        topic: &str,
+        offsets: impl IntoIterator<Item = (u32, u64)>,
+        filter: Option<&str>,
+    ) -> Result<Follower, Error> {
         let offsets: Vec<_> =
             offsets.into_iter().map(|(partition, offset)| json!({"partition": partition, "offset": offset})).collect();
-        let mut follower =
-            Follower { client: self.clone(), topic: topic.to_owned(), from: json!({"offsets": offsets}), socket: None };
+        let from = json!({"offsets": offsets});
+        let filter = filter.map(str::to_owned);
+        let mut follower = Follower { client: self.clone(), topic: topic.to_owned(), from, filter, socket: None };
         follower.socket = Some(follower.connect().await?);
         Ok(follower)
     }
@@ -105,14 +120,18 @@ impl Follower {
         }
     }
 
-    async fn connect(&self) -> Result<Socket, Error> {
+    // A shared reference would keep the future from being sent to another thread.
+    async fn connect(&mut self) -> Result<Socket, Error> {
         let mut socket = Socket::open(self.client.router().transport()).await?;
-        let sub = json!({"sub": 1, "topic": self.topic, "from": self.from, "credit": {"records": RECORDS, "bytes": MESSAGE_BYTES}});
+        let mut sub = json!({"sub": 1, "topic": self.topic, "from": self.from, "credit": {"records": RECORDS, "bytes": MESSAGE_BYTES}});
+        if let Some(filter) = &self.filter {
+            sub["filter"] = filter.as_str().into();
+        }
         socket.send(&json!({"op": "hello", "max_message_bytes": MESSAGE_BYTES, "subs": [sub]})).await?;
         Ok(socket)
     }
 
-    async fn records(&self, frame: &Frame) -> Result<Followed, Error> {
+    async fn records(&mut self, frame: &Frame) -> Result<Followed, Error> {
         // An omitted record is alone in its frame.
         let Some(Ok(Omitted { offset, .. })) = frame.records.first().map(|first| serde_json::from_str(first.get()))
         else {

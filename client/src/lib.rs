@@ -110,7 +110,10 @@ pub use auth::{oauth, secret, token_source};
 pub use client::{Client, ClientBuilder, Endpoint};
 pub use consumer::{ConsumedBatch, Consumer, ConsumerBuilder, ConsumerConfig, ConsumerError, ConsumerMetrics, Until};
 pub use error::{Error, Problem};
-pub use fetch::{Fetch, FetchedBatches, FetchedRecords, OffsetQuery, OffsetReset, Offsets, StartPosition, StoredValue};
+pub use fetch::{
+    Fetch, FetchedBatches, FetchedRecords, MatchingRecords, OffsetQuery, OffsetReset, Offsets, StartPosition,
+    StoredValue,
+};
 pub use follower::{Followed, Follower};
 pub use group_consumer::{
     GroupConsumer, GroupConsumerBuilder, GroupGap, GroupPoll, GroupPosition, GroupRecord, RebalanceListener, Worker,

@@ -288,7 +288,7 @@ async fn failing_server() {
     let troubles: [Trouble; 5] = [
         || Says::Silence,
         || Says::End,
-        || problem(503, "draining", true, "none"),
+        || problem(503, "leader-unavailable", true, "none"),
         || Says::Json(502, json!("a gateway's")),
         || Says::Json(504, json!("a gateway's")),
     ];
@@ -403,4 +403,15 @@ async fn deleted_topic_blocks_no_other() {
     third.await.unwrap();
     assert!(first.await.is_err() && *gate.lock() == 2 && !second.is_finished());
     second.abort();
+}
+
+/// A node that restarts fails no call, also not a single one.
+#[tokio::test]
+async fn a_node_out_of_service_is_passed() {
+    let working = Fake::start(|_, _| offsets(5)).await;
+    for code in ["starting", "draining", "node-unconfirmed"] {
+        let resting = Fake::start(move |_, _| problem(503, code, true, "none")).await;
+        let client = Client::new(&format!("{}, {}", resting.url(), working.url())).unwrap();
+        client.offsets("t", 0, None).await.unwrap();
+    }
 }

@@ -11,7 +11,7 @@ import (
 	"reflect"
 	"time"
 
-	"example/tidegate"
+	"tidegate.dev/tidegate"
 )
 
 func main() {

@@ -38,19 +38,19 @@ public class Example {
         ApiClient client = new ApiClient().setBasePath(arguments[0]);
         TopicsApi topics = new TopicsApi(client);
         String topic = "example-java-" + UUID.randomUUID();
-        topics.createTopic(new CreateTopic().name(topic).partitions(1).putConfigItem("cleanup.policy", "compact"));
+        topics.createTopic(new CreateTopic().name(topic).partitions(1).putConfigItem("cleanup.policy", "compact")).execute();
         try {
             // The group begins at the end of the topic, as it is now.
             GroupsApi groups = new GroupsApi(client);
-            String cursor = groups.joinGroup(topic, "m", new JoinGroup().addTopicsItem(topic)).getCursor();
+            String cursor = groups.joinGroup(topic, "m", new JoinGroup().addTopicsItem(topic)).execute().getCursor();
             produceAndFetch(new RecordsApi(client), topic);
-            PollResponse polled = groups.pollGroup(topic, "m", new PollGroup().cursor(cursor).maxWaitMs(1000L));
-            groups.leaveGroup(topic, "m", polled.getCursor(), null);
-            Long left = groups.getGroup(topic).getLagRecords();
+            PollResponse polled = groups.pollGroup(topic, "m", new PollGroup().cursor(cursor).maxWaitMs(1000L)).execute();
+            groups.leaveGroup(topic, "m").cursor(polled.getCursor()).execute();
+            Long left = groups.getGroup(topic).execute().getLagRecords();
             System.out.println("group: " + polled.getRecords().size() + " records read, " + left + " left");
 
             try {
-                topics.getTopic(topic + "-missing");
+                topics.getTopic(topic + "-missing").execute();
                 throw new AssertionError("a topic that was never made was found");
             } catch (ApiException refused) {
                 // The generated client leaves the body of a problem as text.
@@ -59,10 +59,10 @@ public class Example {
                 System.out.println("missing topic: " + refused.getCode() + " " + problem.getCode());
             }
 
-            ConfigValue policy = topics.alterTopic(topic, new AlterTopic().addResetItem("cleanup.policy"), null).getConfig().get("cleanup.policy");
+            ConfigValue policy = topics.alterTopic(topic, new AlterTopic().addResetItem("cleanup.policy")).execute().getConfig().get("cleanup.policy");
             System.out.println("cleanup.policy after its reset: " + policy.getValue() + ", " + policy.getSource());
         } finally {
-            topics.deleteTopic(topic);
+            topics.deleteTopic(topic).execute();
         }
     }
 
@@ -73,16 +73,16 @@ public class Example {
                 new ProduceRecord().key("ключ 1").value(Map.of("total", 10.0)).addHeadersItem(new RecordHeader().name("trace").base64(base64)),
                 new ProduceRecord().key("k2").base64(base64));
         ProduceRequest request = new ProduceRequest().records(records);
-        ProduceResponse first = api.produceToPartition(topic, 0, request, null, null, "first", null, null, null);
+        ProduceResponse first = api.produceToPartition(topic, 0, request).idempotencyKey("first").execute();
         System.out.println("durability: " + first.getDurability());
         ApiResponse<ProduceResponse> again =
-                api.produceToPartitionWithHttpInfo(topic, 0, request, null, null, "first", null, null, null);
+                api.produceToPartition(topic, 0, request).idempotencyKey("first").executeWithHttpInfo();
         check(again.getData().getResults().equals(first.getResults()), again.getData());
         if (List.of("true").equals(again.getHeaders().get("idempotency-replayed"))) {
             System.out.println("sent again: replayed");
         }
 
-        List<FetchedRecord> fetched = api.fetchRecords(topic, 0, 0L, null, null, null, null, null, null, null, null, null, null, null, null, null, null, null, null).getRecords();
+        List<FetchedRecord> fetched = api.fetchRecords(topic, 0).offset(0L).execute().getRecords();
         check(fetched.size() == records.size(), fetched);
         for (int place = 0; place < fetched.size(); place++) {
             ProduceRecord sent = records.get(place);
@@ -93,7 +93,7 @@ public class Example {
         check(fetched.get(0).getHeaders().get(0).getBase64().equals(base64), fetched);
 
         // Bytes come and go as files.
-        File value = api.fetchValue(topic, 0, 1L);
+        File value = api.fetchValue(topic, 0, 1L).execute();
         check(Arrays.equals(Files.readAllBytes(value.toPath()), bytes), value);
         Files.delete(value.toPath());
     }

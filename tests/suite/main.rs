@@ -17,6 +17,7 @@ mod node;
 mod produce;
 mod queues;
 mod read;
+mod sdk;
 mod security;
 mod tidy;
 mod tls;

@@ -1,21 +1,79 @@
-// The client of the node that has served the page. `generated` is made from openapi.json by build.sh.
+// The client of the node that has served the page.
 
 import { QueryClient, queryOptions, useMutation, useQuery } from '@tanstack/react-query';
-import { getCaller, type GetCallerResponse, getCluster, getTopic, type Problem } from './generated';
-import { client } from './generated/client.gen';
+import { ProblemError, Tidegate, TidegateError } from '../../sdk/typescript/src';
+import type { CallerDetail, Problem } from '../../sdk/typescript/src/types';
 
-export * from './generated';
+export type * from '../../sdk/typescript/src/types';
 
 /** The URL before `/v1`, with the prefix of a proxy. */
 export const SERVER = new URL('..', document.baseURI).href.replace(/\/$/, '');
 
-client.setConfig({ baseUrl: SERVER });
+// The views repeat their calls themselves, and show each failure.
+export const {
+  abortTransaction,
+  alterClusterConfig,
+  alterQueue,
+  alterTopic,
+  cancelReassignment,
+  checkAcl,
+  commitOffsets,
+  createReassignment,
+  createSession,
+  createTopic,
+  deleteGroup,
+  deleteOffsets,
+  deleteQueue,
+  deleteSession,
+  deleteTopic,
+  discardDeadLetters,
+  drainNode,
+  electLeaders,
+  ensureQueue,
+  getCaller,
+  getCluster,
+  getClusterConfig,
+  getClusterStats,
+  getGroup,
+  getGroupOffsets,
+  getGroupStats,
+  getOffsets,
+  getQueue,
+  getTopic,
+  getTopicStats,
+  listAcls,
+  listFailedLogins,
+  listGroupStats,
+  listGroups,
+  listQueues,
+  listReassignments,
+  listTokens,
+  listTopicStats,
+  listTopics,
+  listTransactions,
+  listUsage,
+  listUsers,
+  peekQueue,
+  planReassignment,
+  produceRecords,
+  redriveDeadLetters,
+  resetOffsets,
+  revokeToken,
+  searchTopic,
+  testPush,
+  trimPartition,
+  undrainNode,
+} = new Tidegate(SERVER, { retries: false }).api;
 
-/** The body of a successful response. Throws the problem, or whatever else made the request fail. */
-export async function call<T>(request: Promise<{ data?: T; error?: unknown; response?: Response }>): Promise<T> {
-  const { data, error, response } = await request;
-  if (response?.ok) return data as T;
-  throw isProblem(error) || !response ? error : new TypeError(`HTTP ${response.status}`);
+/** The body of a successful response. Throws the problem, or a `TypeError` if the node was not reached. */
+export async function call<T>(request: Promise<T>): Promise<T> {
+  try {
+    return await request;
+  } catch (error) {
+    if (!(error instanceof ProblemError)) throw error instanceof TidegateError ? new TypeError(error.detail) : error;
+    if (error.problem.status === 401 && queries.getQueryData(callerQuery.queryKey)?.caller) checkSession();
+    throw error.problem;
+  }
 }
 
 export function isProblem(error: unknown): error is Problem {
@@ -41,7 +99,7 @@ export const queries = new QueryClient({
 /** The options of a query that is not repeated. */
 export const ONCE = { refetchInterval: false, refetchOnWindowFocus: false, refetchOnReconnect: false, gcTime: 0 } as const;
 
-export type Caller = GetCallerResponse;
+export type Caller = CallerDetail;
 /** Without a caller, the node wants a credential. */
 type Session = { caller?: Caller; hasEnded?: boolean };
 
@@ -69,11 +127,6 @@ export function useSeesAll() {
 
 /** Asks the node whether the session still holds. If not, the sign-in page appears. */
 export const checkSession = () => void queries.refetchQueries(callerQuery, { cancelRefetch: false });
-
-client.interceptors.response.use((response) => {
-  if (response.status === 401 && queries.getQueryData(callerQuery.queryKey)?.caller) checkSession();
-  return response;
-});
 
 export const clusterQuery = queryOptions({ queryKey: ['cluster'], queryFn: () => call(getCluster()) });
 export const topicQuery = (topic: string) =>

@@ -107,7 +107,7 @@ const RULES: &[(Need, Option<AuditKind>, &str)] = &[
 ];
 
 /// Routes that are not in the OpenAPI document, and have no data of the cluster.
-const PUBLIC_PAGES: [&str; 9] = [
+const PUBLIC_PAGES: [&str; 10] = [
     "/",
     "/asyncapi.json",
     "/docs",
@@ -117,6 +117,7 @@ const PUBLIC_PAGES: [&str; 9] = [
     "/console",
     "/console/",
     "/console/{*path}",
+    "/tidegate.js",
 ];
 
 impl Need {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use regex::bytes::{Regex, RegexBuilder};
+use tidegate_cluster::Gateway;
 use tidegate_cluster::expression::{Expression, TooExpensive};
 use tidegate_types::record::schedule::Schedule;
 use tidegate_types::time::SystemClock;
@@ -107,6 +108,8 @@ impl std::ops::Add for Tally {
 /// Checked conditions.
 #[derive(Debug)]
 pub(crate) struct Filter {
+    /// The filter of the caller's token. The other conditions see only the records that match it.
+    of_token: Option<Expression>,
     key: Option<String>,
     key_prefix: Option<String>,
     text: Option<Regex>,
@@ -117,11 +120,19 @@ pub(crate) struct Filter {
 }
 
 impl FilterFields {
+    /// The filter, with that of the caller's token.
+    ///
+    /// # Errors
+    /// As [`FilterFields::compile_with`].
+    pub(crate) fn compile(self, caller: &Gateway, place: char) -> Result<Option<Arc<Filter>>, ApiError> {
+        self.compile_with(caller.read_filter().as_deref(), place)
+    }
+
     /// The filter; `None` without conditions. `place` begins the pointers of errors: `?` for a query, `/` for JSON.
     ///
     /// # Errors
     /// 422 `validation-failed`.
-    pub(crate) fn compile(self, place: char) -> Result<Option<Arc<Filter>>, ApiError> {
+    pub(crate) fn compile_with(self, of_token: Option<&str>, place: char) -> Result<Option<Arc<Filter>>, ApiError> {
         let Self { key, key_prefix, contains, header, filter, skip_expired } = self;
         let split = |text: &String| text.split_once(':').map(|(name, value)| (name.to_owned(), value.to_owned()));
         let headers: Option<Vec<_>> = header.iter().flatten().map(split).collect();
@@ -129,9 +140,9 @@ impl FilterFields {
             let detail = format!("at most {HEADERS_MAX} headers are given, each as name:value");
             return Err(ApiError::invalid(format!("{place}header"), "header-condition", detail));
         };
-        let expression = filter.as_deref().map(Expression::compile).transpose();
-        let expression =
-            expression.map_err(|detail| ApiError::invalid(format!("{place}filter"), "invalid-expression", detail))?;
+        let invalid = |detail| ApiError::invalid(format!("{place}filter"), "invalid-expression", detail);
+        let of_token = of_token.map(Expression::compile).transpose().map_err(invalid)?;
+        let expression = filter.as_deref().map(Expression::compile).transpose().map_err(invalid)?;
         let too_long = || {
             ApiError::invalid(
                 format!("{place}contains"),
@@ -143,8 +154,8 @@ impl FilterFields {
         let is_empty =
             key.is_none() && key_prefix.is_none() && text.is_none() && headers.is_empty() && expression.is_none();
         let clock = (skip_expired == Some(true)).then(SystemClock::new);
-        Ok((!is_empty || clock.is_some())
-            .then(|| Arc::new(Filter { key, key_prefix, text, headers, expression, clock })))
+        Ok((!is_empty || clock.is_some() || of_token.is_some())
+            .then(|| Arc::new(Filter { of_token, key, key_prefix, text, headers, expression, clock })))
     }
 }
 
@@ -157,7 +168,7 @@ fn text_finder(text: &str) -> Option<Regex> {
 impl Filter {
     /// Whether the filter can take long for a few bytes, so that it must not run on a thread of the runtime.
     pub(crate) fn is_expensive(&self) -> bool {
-        self.expression.is_some() || self.text.is_some()
+        self.of_token.is_some() || self.expression.is_some() || self.text.is_some()
     }
 
     /// An estimate of the filter's memory in bytes.
@@ -166,7 +177,7 @@ impl Filter {
             self.headers.iter().flat_map(|(name, value)| [name, value]).chain(&self.key).chain(&self.key_prefix);
         texts.map(String::len).sum::<usize>()
             + self.text.as_ref().map_or(0, |_| TEXT_BYTES)
-            + self.expression.as_ref().map_or(0, Expression::memory)
+            + self.expression.iter().chain(&self.of_token).map(Expression::memory).sum::<usize>()
     }
 
     /// Whether a record matches. Counts it in `tally`.
@@ -184,7 +195,9 @@ impl Filter {
         };
         let texts = || [record.value, record.key].into_iter().chain(record.headers.iter().map(|it| it.value)).flatten();
         let expiry = || Schedule::of(record.headers).ok()?.expires_at;
-        let holds = self.key.as_ref().is_none_or(|key| record.key == Some(key.as_bytes()))
+        let of_token = self.of_token.as_ref().map_or(Ok(Some(true)), |filter| filter.evaluate(partition, record))?;
+        let holds = of_token == Some(true)
+            && self.key.as_ref().is_none_or(|key| record.key == Some(key.as_bytes()))
             && self
                 .key_prefix
                 .as_ref()

@@ -40,7 +40,11 @@ fn expressions_select_records() {
         ("value.total", None),
         ("value.total / 0 == 1", None),
     ] {
-        assert_eq!(result(&expression(source).compile('?').unwrap().unwrap(), ORDER), Ok(expected), "{source}");
+        assert_eq!(
+            result(&expression(source).compile_with(None, '?').unwrap().unwrap(), ORDER),
+            Ok(expected),
+            "{source}"
+        );
     }
 }
 
@@ -61,7 +65,7 @@ fn conditions_are_combined() {
             ..FilterFields::default()
         };
         assert_eq!(
-            result(&fields.compile('?').unwrap().unwrap(), "1"),
+            result(&fields.compile_with(None, '?').unwrap().unwrap(), "1"),
             Ok(Some(expected)),
             "{key} {prefix} {headers:?}"
         );
@@ -74,7 +78,7 @@ fn mistakes_are_refused() {
     let deep = "1+".repeat(70) + "1";
     let long = format!("key == '{}'", "x".repeat(2_000));
     let folded = r"key.matches(r'(?i)[\w-]+@[\w-]+') || text.matches(r'(?i:\pL)')";
-    assert!(expression(&folded.replace("(?i)", "")).compile('?').is_ok());
+    assert!(expression(&folded.replace("(?i)", "")).compile_with(None, '?').is_ok());
     for source in [
         "",
         "value >",
@@ -87,7 +91,7 @@ fn mistakes_are_refused() {
         &deep,
         &long,
     ] {
-        assert!(expression(source).compile('?').is_err(), "{source}");
+        assert!(expression(source).compile_with(None, '?').is_err(), "{source}");
     }
 }
 
@@ -95,10 +99,10 @@ fn mistakes_are_refused() {
 /// its own time.
 #[test]
 fn the_time_is_limited() {
-    let filter = expression("value.all(a, value.all(b, a + b >= 0)) || true").compile('?').unwrap().unwrap();
+    let filter = expression("value.all(a, value.all(b, a + b >= 0)) || true").compile_with(None, '?').unwrap().unwrap();
     assert_eq!(result(&filter, &format!("{:?}", [1; 3_000])), Err(TooExpensive(Offset::new(5).unwrap())));
     assert_eq!(result(&filter, "[1]"), Ok(Some(true)));
-    let sums = expression(&format!("size(value{}) > 0", "+[1]".repeat(50))).compile('?').unwrap().unwrap();
+    let sums = expression(&format!("size(value{}) > 0", "+[1]".repeat(50))).compile_with(None, '?').unwrap().unwrap();
     assert_eq!(result(&sums, &format!("{:?}", vec![1; 1_000_000])), Err(TooExpensive(Offset::new(5).unwrap())));
 }
 
@@ -106,7 +110,7 @@ proptest! {
     /// Any text is refused or evaluated.
     #[test]
     fn any_text_has_an_outcome(source in r"(value|key|size|\.total|\.all\(x,|[-+*/%!<?:,.()\[\]{}'0-9é ]|==|&&){0,12}") {
-        if let Ok(Some(filter)) = expression(&source).compile('?') {
+        if let Ok(Some(filter)) = expression(&source).compile_with(None, '?') {
             prop_assert!(result(&filter, ORDER).is_ok());
         }
     }

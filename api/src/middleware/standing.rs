@@ -9,7 +9,7 @@ use crate::error::ApiError;
 /// Paths that tell an operator what is wrong.
 const OPEN_PATHS: [&str; 6] = ["/", "/livez", "/readyz", "/metrics", "/v1/cluster", "/v1/cluster/quorum"];
 /// The files of the console and of the documentation.
-const OPEN_PREFIXES: [&str; 4] = ["/console", "/docs", "/openapi", "/asyncapi"];
+const OPEN_PREFIXES: [&str; 5] = ["/console", "/docs", "/openapi", "/asyncapi", "/tidegate.js"];
 
 /// Whether a request that has arrived while the node was not confirmed has to wait for that.
 pub(super) fn needs_confirmation(request: &Request, gateway: &Gateway) -> bool {

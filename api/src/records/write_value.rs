@@ -6,6 +6,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use tidegate_cluster::expression::TooExpensive;
 use tidegate_cluster::{Admission, Permit};
 use tidegate_types::record::Record;
 use tidegate_types::{Encoding, Offset, PartitionIndex, StoredBatch, StoredBatches};
@@ -15,6 +16,7 @@ use super::event_headers;
 use super::json_scanner::check;
 use super::unpack::{UnpackError, unpack};
 use crate::error::ApiError;
+use crate::filter::{Filter, Tally};
 
 const KEY: HeaderName = HeaderName::from_static("record-key");
 const KEY_BASE64: HeaderName = HeaderName::from_static("record-key-base64");
@@ -173,6 +175,7 @@ pub(crate) fn find(
     batches: &Bytes,
     partition: PartitionIndex,
     offset: Offset,
+    filter: Option<&Filter>,
     admission: &Admission,
 ) -> Result<Option<(FoundRecord, Permit)>, ApiError> {
     for batch in StoredBatches::new(batches.clone()) {
@@ -181,7 +184,10 @@ pub(crate) fn find(
             return Ok(None);
         }
         if batch.header.last_offset() >= offset {
-            return find_in(&batch, offset, admission)
+            let is_wanted = |record: &Record<'_>| {
+                filter.map_or(Ok(true), |it| it.matches(partition, record, &mut Tally::default()))
+            };
+            return find_in(&batch, offset, is_wanted, admission)
                 .map_err(|error| error.into_problem(partition, batch.header.first_offset()));
         }
     }
@@ -191,6 +197,7 @@ pub(crate) fn find(
 fn find_in(
     batch: &StoredBatch,
     offset: Offset,
+    is_wanted: impl Fn(&Record<'_>) -> Result<bool, TooExpensive>,
     admission: &Admission,
 ) -> Result<Option<(FoundRecord, Permit)>, UnpackError> {
     let (records, _unpacked) = unpack(batch, admission)?;
@@ -199,7 +206,7 @@ fn find_in(
     }
     for record in &records {
         let record = record?;
-        if record.offset == offset {
+        if record.offset == offset && is_wanted(&record)? {
             let bytes = record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len);
             let permit = admission.admit(bytes)?;
             return Ok(Some((FoundRecord::from(&record), permit)));
@@ -219,7 +226,8 @@ mod tests {
     const PARTITION: PartitionIndex = PartitionIndex::new(3);
 
     fn find(batches: &Bytes, offset: u64) -> Result<Option<FoundRecord>, ApiError> {
-        let found = super::find(batches, PARTITION, Offset::new(offset).unwrap(), &Admission::new("test", usize::MAX))?;
+        let found =
+            super::find(batches, PARTITION, Offset::new(offset).unwrap(), None, &Admission::new("test", usize::MAX))?;
         Ok(found.map(|(found, _)| found))
     }
 
@@ -324,7 +332,7 @@ mod tests {
         let log = Bytes::from(packed(&[(Encoding::Text, None, Some(&vec![b'x'; 500_000]), &[])]));
         for (room, is_enough) in [(400_000, false), (600_000, false), (2_000_000, true)] {
             let admission = Admission::new("test", room);
-            match super::find(&log, PARTITION, Offset::ZERO, &admission) {
+            match super::find(&log, PARTITION, Offset::ZERO, None, &admission) {
                 Ok(found) => assert!(is_enough && admission.used() == 500_000 && found.is_some()),
                 Err(error) => assert!(!is_enough && error.code() == ErrorCode::Overloaded, "{room}: {error:?}"),
             }

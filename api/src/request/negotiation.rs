@@ -1,6 +1,6 @@
 //! Reads headers about the form of bodies: media type, entity tag, and the coding of the response.
 
-use axum::http::header::{ACCEPT_ENCODING, CONTENT_TYPE, IF_NONE_MATCH};
+use axum::http::header::{ACCEPT_ENCODING, AUTHORIZATION, CONTENT_TYPE, IF_NONE_MATCH};
 use axum::http::{HeaderMap, HeaderValue};
 use tidegate_types::ErrorCode;
 
@@ -49,6 +49,9 @@ pub fn is_json(essence: &str) -> bool {
 
 /// Checks that the body is JSON by its media type. A body without a media type is taken for JSON.
 ///
+/// A browser's `fetch` calls a string `text/plain`. That is accepted with a bearer token, which no foreign page can
+/// make a browser send.
+///
 /// # Errors
 /// 415 `unsupported-media-type`.
 pub fn require_json(headers: &HeaderMap) -> Result<(), ApiError> {
@@ -56,8 +59,10 @@ pub fn require_json(headers: &HeaderMap) -> Result<(), ApiError> {
     if headers.get(CONTENT_TYPE).is_none_or(|value| value.as_bytes() == b"application/json") {
         return Ok(());
     }
-    match content_type(headers)? {
-        Some(essence) if !is_json(&essence) => {
+    let scheme = headers.get(AUTHORIZATION).and_then(|value| value.as_bytes().get(..7));
+    match content_type(headers)?.as_deref() {
+        Some("text/plain") if scheme.is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"bearer ")) => Ok(()),
+        Some(essence) if !is_json(essence) => {
             Err(ApiError::new(ErrorCode::UnsupportedMediaType, "this path takes application/json")
                 .with("supported", vec!["application/json"]))
         }

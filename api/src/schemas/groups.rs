@@ -218,6 +218,17 @@ pub(crate) struct PollResponse {
     rejected: Vec<PartitionName>,
     /// The gaps: records that the group will not get, or that the log has lost.
     skipped: Vec<SkippedRecords>,
+    /// With a filter: the number of records that it has seen.
+    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    scanned_records: Option<u64>,
+    /// With a filter: the number of records for which the expression had no result, for example because a field is
+    /// missing.
+    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    filter_errors: Option<u64>,
+    /// With a filter: why the scan stopped. `limit`: the page is full. `end`: no record is left. `budget`: send the
+    /// next request to go on.
+    #[schema(nullable = false)]
+    stopped_by: Option<String>,
 }
 
 /// A position in a partition.

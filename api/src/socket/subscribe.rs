@@ -46,7 +46,7 @@ impl SocketSettings {
             gateway: self.state.gateway()?.clone(),
             cache: Arc::clone(&self.cache),
             format: if self.is_binary { Format::Batches } else { json },
-            filter: filter.compile('/')?,
+            filter: filter.compile(self.state.gateway()?, '/')?,
             accepted: self.accepted.clone(),
         })
     }

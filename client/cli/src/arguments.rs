@@ -88,7 +88,7 @@ struct Arguments<L: Subcommand> {
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Global options")]
 struct Common {
-    /// The server's URL [default: the context's, or http://127.0.0.1:8080]
+    /// The server's URL, or several with commas [default: the context's, or http://127.0.0.1:8080]
     #[arg(long, env = "TIDEGATE_SERVER", hide_env_values = true, global = true, value_name = "URL")]
     server: Option<String>,
     /// Use the server of this context (see `tidegate context`)

@@ -61,6 +61,9 @@ pub(crate) struct Arguments {
     /// Where to stop [default: the current end]
     #[arg(long, value_name = "PLACE", allow_hyphen_values = true)]
     until: Option<PositionArgument>,
+    /// Only records for which this CEL expression is true, such as 'value.total > 100'
+    #[arg(long, value_name = "EXPRESSION")]
+    filter: Option<String>,
     /// Output format of each record
     #[arg(short, visible_short_alias = 'F', long, value_name = "FORMAT", allow_hyphen_values = true)]
     format: Option<Template>,
@@ -99,7 +102,8 @@ async fn find(arguments: &Arguments, key: Bytes, invocation: &Invocation, show: 
     let known = known(&topic, &selected, &range)?;
     let spans = spans(&client, &topic.name, &known, &range, now).await?;
 
-    let options = ReadOptions { key: Some(key), timeout: invocation.timeout(), ..ReadOptions::of(&topic) };
+    let filter = arguments.filter.clone();
+    let options = ReadOptions { key: Some(key), filter, timeout: invocation.timeout(), ..ReadOptions::of(&topic) };
     let mut reader = Reader::open(&client, &topic.name, &spans, options).await?;
     let mut scanned = 0_u64;
     let mut latest = BTreeMap::new();
@@ -138,7 +142,8 @@ async fn find(arguments: &Arguments, key: Bytes, invocation: &Invocation, show: 
             "; it may have been produced by another partitioner, or when the topic had fewer partitions: --all-partitions searches them all"
                 .to_owned()
         };
-        return Err(Failure::NotFound(format!("no record has this key: {summary}{advice}")));
+        let matching = if arguments.filter.is_some() { " and matches the filter" } else { "" };
+        return Err(Failure::NotFound(format!("no record has this key{matching}: {summary}{advice}")));
     }
     let other = if elsewhere > 0 {
         format!("; {} outside partition {key_partition}, which its hash selects", records(elsewhere))

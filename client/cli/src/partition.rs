@@ -10,6 +10,7 @@ use tidegate_types::{ErrorCode, TopicName};
 
 use crate::failure::Failure;
 use crate::invocation::Invocation;
+use crate::syntax::size::parse_bytes;
 use crate::syntax::topic_name;
 use crate::terminal::output::{Field, Look, Output, styled_table};
 use crate::terminal::screen::visible;
@@ -81,12 +82,12 @@ pub(crate) enum MoveCommand {
         raise: Option<u8>,
     },
     /// Begin the moves of a plan
-    #[command(after_help = "Examples:\n  tidegate partition move apply plan.json --throttle 10485760 --wait")]
+    #[command(after_help = "Examples:\n  tidegate partition move apply plan.json --throttle 10MiB --wait")]
     Apply {
         /// The output of `plan -o json`
         file: PathBuf,
-        /// The limit for copying to each node, in bytes per second
-        #[arg(long, value_name = "BYTES")]
+        /// The limit for copying to each node, in bytes per second, such as 10MiB
+        #[arg(long, value_name = "BYTES", value_parser = parse_bytes)]
         throttle: Option<u64>,
         /// Wait until all partitions are moved; --timeout limits the wait
         #[arg(long)]

@@ -49,6 +49,9 @@ pub(crate) struct Arguments {
     /// Keep reading new records
     #[arg(short, long)]
     follow: bool,
+    /// Only records for which this CEL expression is true, such as 'value.total > 100'
+    #[arg(long, value_name = "EXPRESSION")]
+    filter: Option<String>,
     /// Output format of each record
     #[arg(short = 'F', long, value_name = "FORMAT", allow_hyphen_values = true)]
     format: Option<Template>,
@@ -74,9 +77,14 @@ pub(crate) fn run(arguments: &Arguments, invocation: &Invocation) -> Result<(), 
 async fn tail(arguments: &Arguments, invocation: &Invocation, show: &mut Show<'_>) -> Result<(), Failure> {
     let client = invocation.client()?;
     let topic = invocation.watched(client.describe_topic(&arguments.topic)).await?;
+    let filter = arguments.filter.clone();
     let options =
-        ReadOptions { limit: Some(arguments.lines), timeout: invocation.timeout(), ..ReadOptions::of(&topic) };
-    let from = if arguments.lines == 0 { PositionArgument::End } else { PositionArgument::BeforeEnd(arguments.lines) };
+        ReadOptions { limit: Some(arguments.lines), filter, timeout: invocation.timeout(), ..ReadOptions::of(&topic) };
+    let from = match arguments.lines {
+        0 => PositionArgument::End,
+        _ if options.filter.is_some() => PositionArgument::Start,
+        lines => PositionArgument::BeforeEnd(lines),
+    };
     let range = Range { from, until: None, follow: false };
     let known = known(&topic, &arguments.partitions, &range)?;
     // The range has no time, so it needs no clock.
@@ -88,7 +96,8 @@ async fn tail(arguments: &Arguments, invocation: &Invocation, show: &mut Show<'_
         show.flush()?;
         let after = |tail: &Span| Span { next: tail.end.unwrap_or(tail.next), end: None, ..*tail };
         let spans: Vec<_> = tails.iter().map(after).collect();
-        match client.follow(&topic.name, spans.iter().map(|span| (span.partition, span.next))).await {
+        let offsets = spans.iter().map(|span| (span.partition, span.next));
+        match client.follow_matching(&topic.name, offsets, options.filter.as_deref()).await {
             Ok(follower) => return follow(follower, invocation, show).await,
             // Many proxies pass no WebSockets on.
             Err(error) => invocation.output.note(&format!("no WebSocket ({error}); polling instead")),
@@ -132,8 +141,17 @@ async fn last(
     options: ReadOptions,
 ) -> Result<VecDeque<Record>, Failure> {
     let count = usize::try_from(lines).unwrap_or(usize::MAX);
-    let mut reader = Reader::open(client, topic, spans, options).await?;
     let mut last = VecDeque::new();
+    if let Some(filter) = &options.filter {
+        for span in spans {
+            let offsets = span.next..span.end.unwrap_or(span.next);
+            let records = client.last_matching(topic, (span.partition, offsets), filter, count).await?;
+            last = merge(last, records.into(), count);
+        }
+        return Ok(last);
+    }
+
+    let mut reader = Reader::open(client, topic, spans, options).await?;
     let mut records = VecDeque::new();
     let mut partition = None;
     while let Some(event) = reader.next().await? {

@@ -155,6 +155,20 @@ impl Client {
         Ok(page.items)
     }
 
+    /// Returns how many records a group has not read yet; `None` if the lag of a partition is unknown.
+    ///
+    /// # Errors
+    /// A problem `group-not-found`; errors of any call.
+    pub async fn group_lag(&self, group: &str) -> Result<Option<u64>, Error> {
+        #[derive(Deserialize)]
+        struct Lag {
+            records: u64,
+            unavailable_partitions: u64,
+        }
+        let lag: Lag = self.send(&Call::new(Method::GET, ["groups", group, "lag"])).await?.json()?;
+        Ok((lag.unavailable_partitions == 0).then_some(lag.records))
+    }
+
     /// Describes a group.
     ///
     /// # Errors

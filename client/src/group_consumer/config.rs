@@ -13,6 +13,7 @@ pub struct GroupConsumerBuilder {
     pub(super) group: String,
     pub(super) subscription: GroupSubscription,
     pub(super) commits: bool,
+    pub(super) filter: Option<String>,
     pub(super) retry_timeout: Option<Duration>,
 }
 
@@ -52,6 +53,13 @@ impl GroupConsumerBuilder {
     #[must_use]
     pub fn from_earliest(mut self) -> Self {
         self.subscription.offset_reset = "earliest";
+        self
+    }
+
+    /// Returns only records for which this CEL expression is true. The group passes the others.
+    #[must_use]
+    pub fn filter(mut self, expression: Option<&str>) -> Self {
+        self.filter = expression.map(str::to_owned);
         self
     }
 
@@ -110,6 +118,7 @@ impl Client {
             group: group.to_owned(),
             subscription: GroupSubscription { offset_reset: "latest", ..GroupSubscription::default() },
             commits: true,
+            filter: None,
             retry_timeout: None,
         }
     }

@@ -144,11 +144,14 @@ impl GroupConsumer {
                 wait = Duration::ZERO;
             }
             let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(0);
-            let body = json!({
+            let mut body = json!({
                 "cursor": cursor, "ack": self.config.commits, "max_wait_ms": wait_ms, "max_bytes": POLL_BYTES,
                 "max_records": self.records_max.unwrap_or(RECORDS_MAX).clamp(1, self.records_limit),
                 "seek": self.seeks, "paused": &self.paused | &withheld,
             });
+            if let Some(filter) = &self.config.filter {
+                body["filter"] = filter.as_str().into();
+            }
             let limit = ResponseLimit::Bytes(POLL_BYTES + JSON_RECORD_BYTES);
             let call = self.call(Method::POST, Some("poll")).json(&body)?.bounded(limit).within(wait + ANSWER_TIME);
             match self.send(&call).await {

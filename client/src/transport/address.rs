@@ -28,6 +28,11 @@ pub(crate) fn parse_server(address: &str) -> Result<Url, Error> {
     }
 }
 
+/// The addresses in a list with commas. A text with a password stays whole, so that no part of that is shown.
+pub(crate) fn split_servers(list: &str) -> Vec<String> {
+    if list.contains('@') { vec![list.to_owned()] } else { list.split(',').map(|it| it.trim().to_owned()).collect() }
+}
+
 /// Replaces what stands before the host, which can be a password.
 fn without_password(address: &str) -> String {
     let start = address.find("://").map_or(0, |at| at + 3);

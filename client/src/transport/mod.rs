@@ -1,7 +1,7 @@
 //! Sends requests to the servers of a client and reads their responses.
 //!
-//! A request is sent once. If no connection can be made, nothing was sent, and the next server is tried. If a server
-//! accepts the connection and fails then, the call fails, and the next call starts with another server.
+//! A request is sent once. If no connection can be made, or a node is out of service, nothing was done, and the next
+//! server is tried. If a server fails otherwise, the call fails, and the next call starts with another server.
 //!
 //! One response leads to a second request: after a 401, the call is repeated once if the token source has another
 //! token.
@@ -22,6 +22,7 @@ use bytes::{Bytes, BytesMut};
 use parking_lot::{Mutex, MutexGuard};
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, LOCATION, RETRY_AFTER};
 use reqwest::{Response, Url};
+use tidegate_types::{ErrorCode, SideEffects};
 
 use self::address::{is_encrypted, is_loopback, parse_server};
 use self::call::{ANSWER_BYTES, Answer, Call, ResponseLimit};
@@ -127,7 +128,13 @@ impl Transport {
 
     /// Sends `call` and reads the whole response.
     pub(crate) async fn send(&self, call: &Call) -> Result<Answer, Error> {
-        self.with_token(call, |token| self.send_once(call, token)).await
+        let mut others = self.servers.len() - 1;
+        loop {
+            match self.with_token(call, |token| self.send_once(call, token)).await {
+                Err(error) if others > 0 && is_out_of_service(&error) => others -= 1,
+                answer => return answer,
+            }
+        }
     }
 
     async fn send_once(&self, call: &Call, token: Option<Arc<Issued>>) -> Result<Answer, Error> {
@@ -359,6 +366,12 @@ fn is_server_failure(error: &Error) -> bool {
     }
 }
 
+/// Whether a node has refused a call unread, as it does during a restart.
+fn is_out_of_service(error: &Error) -> bool {
+    let code = error.problem().filter(|_| error.side_effects() == SideEffects::None).and_then(Problem::known_code);
+    matches!(code, Some(ErrorCode::Starting | ErrorCode::Draining | ErrorCode::NodeUnconfirmed))
+}
+
 /// The error with all its causes.
 pub(crate) fn causes(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
@@ -399,6 +412,6 @@ mod tests {
                 .unwrap();
         let error = transport.send(&Call::new(Method::GET, ["topics"])).await.unwrap_err();
         assert!(matches!(&error, Error::Connect { addresses, .. } if addresses.contains("/2")), "{error}");
-        assert_eq!(error.side_effects(), tidegate_types::SideEffects::None);
+        assert_eq!(error.side_effects(), SideEffects::None);
     }
 }

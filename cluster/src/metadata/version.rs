@@ -13,7 +13,7 @@
 //! | 6 | owners of what callers store; restored topics and accounts |
 //! | 7 | transactions, and conditions on appends |
 //! | 8 | Kafka's protocol: its addresses, members and producers |
-//! | 9 | queues |
+//! | 9 | queues; tokens with rules for records |
 //!
 //! The effect of a command is part of its version. A change of the rules needs a new version, because all nodes must
 //! reach the same state.

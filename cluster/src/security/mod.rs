@@ -47,7 +47,7 @@ pub use logins::FailedLogins;
 pub use outbox::{AuditEvent, AuditOutbox};
 pub use quota::{Direction, InFlight, QuotaKind, Rate, RequestKind};
 pub use revision::Revision;
-pub use scope::{NamePattern, Scope};
+pub use scope::{NamePattern, Scope, WriteRule};
 pub use token::{Token, TokenId, TokenKind, TokenSecret};
 
 #[cfg(test)]

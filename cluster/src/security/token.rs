@@ -9,7 +9,7 @@ use tidegate_types::Timestamp;
 use super::password::{Salt, sha256};
 use super::principal::Principal;
 use super::quota::Rate;
-use super::scope::Scope;
+use super::scope::{Scope, WriteRule};
 
 const PREFIX: &str = "tg_";
 const TIME_DIGITS: usize = 8;
@@ -196,6 +196,9 @@ impl Token {
         let patterns = lists.flatten().map(|pattern| pattern.text());
         let texts =
             patterns.chain(self.groups.iter().map(Principal::name)).chain(self.name.as_deref()).chain(self.kind.path());
+        let rules =
+            self.scope.iter().flat_map(|it| it.writes.iter().flat_map(WriteRule::texts).chain(it.filter.as_deref()));
+        let texts = texts.chain(rules);
         TOKEN_BYTES + 2 * self.principal.name().len() + texts.map(|text| TEXT_BYTES + text.len()).sum::<usize>()
     }
 }

@@ -4,6 +4,7 @@ mod bench;
 mod completion;
 mod coverage;
 mod endings;
+mod filters;
 mod others;
 mod produce;
 mod queues;

@@ -9,7 +9,7 @@ use tidegate_tests::skip::script_output;
 /// Runs the script. The runner starts its own node.
 fn run_script(runtime: &str) {
     let Some(folder) = node_folder().unwrap() else { return };
-    let runner = root().join("openapi/typescript/conformance/run.mjs");
+    let runner = root().join("sdk/typescript/conformance/run.mjs");
     let mut script = Command::new(folder.join("bin/node"));
     script.arg(runner).arg(binary().unwrap()).arg(runtime);
     let Some(output) = script_output(&mut script).unwrap() else { return };

@@ -11,6 +11,7 @@ mod names;
 mod nodes;
 mod pages;
 mod quotas;
+mod record_rules;
 mod shares;
 mod tokens;
 

@@ -123,3 +123,11 @@ fn a_ticket_of_a_jwt_lasts_30_days_at_most() {
         caller.must("POST", "/v1/security/tickets", &json!({"path": "/v1/topics/t/stream", "reusable": true})).unwrap();
     assert!(ticket["expires_at"].as_i64().unwrap() / 1_000 <= seconds_from_now(30 * 86_400), "{ticket}");
 }
+
+/// A browser's `fetch` sends a string as `text/plain`. So can a foreign page's form, but not with a bearer token.
+#[test]
+fn a_text_body_counts_as_json_with_a_bearer_token() {
+    let node = node_with(&[], &[]);
+    let request = Request::new("POST", TOKENS).header("content-type", "text/plain;charset=UTF-8").body("{}");
+    assert_eq!(node.admin.send(request).unwrap().status, 201);
+}

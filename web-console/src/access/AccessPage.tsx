@@ -5,7 +5,7 @@ import { useMutation, useQuery } from '@tanstack/react-query';
 import {
   call,
   checkAcl,
-  type CheckAclData,
+  type AclQuestion,
   listAcls,
   listFailedLogins,
   listTokens,
@@ -203,7 +203,7 @@ function Usage() {
 function Check() {
   const check = useMutation({
     mutationFn: (form: HTMLFormElement) => {
-      const body = Object.fromEntries([...new FormData(form)].filter(([, value]) => value)) as unknown as CheckAclData['body'];
+      const body = Object.fromEntries([...new FormData(form)].filter(([, value]) => value)) as unknown as AclQuestion;
       return call(checkAcl({ body }));
     },
   });

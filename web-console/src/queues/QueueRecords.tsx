@@ -56,8 +56,8 @@ export function QueueRecords({ queue: { name: queue }, status }: { queue: QueueD
   const query = useQuery({
     queryKey: ['queue-records', queue, state],
     queryFn: async () => {
-      const text = await call(peekQueue({ path: { queue }, query: { state, max_records: PAGE_ROWS }, parseAs: 'text' }));
-      return parseWithRecords<{ records: QueuedRecord[] }>(text as unknown as string).records;
+      const page = await call(peekQueue({ path: { queue }, query: { state, max_records: PAGE_ROWS }, parse: parseWithRecords }));
+      return page.records;
     },
   });
 

@@ -21,7 +21,7 @@ export function parseId(id: string): Place {
 }
 
 export async function search(topic: string, body: SearchTopic, signal?: AbortSignal): Promise<Page> {
-  return parseWithRecords((await call(searchTopic({ path: { topic }, body, parseAs: 'text', signal }))) as unknown as string);
+  return (await call(searchTopic({ path: { topic }, body, parse: parseWithRecords, signal }))) as Page;
 }
 
 /** The whole record; `null` if the offset has none. */
@@ -37,8 +37,8 @@ export function encode({ value, ...others }: NewRow): string {
 
 /** Writes encoded records. A repeated call with the same key writes them once. */
 export function produce(topic: string, records: string[], key: string) {
-  const bodySerializer = () => `{"records":[${records.join(',')}]}`;
-  return call(produceRecords({ path: { topic }, headers: { 'Idempotency-Key': key }, body: { records: [] }, bodySerializer }));
+  const body = `{"records":[${records.join(',')}]}`;
+  return call(produceRecords({ path: { topic }, headers: { 'Idempotency-Key': key }, body }));
 }
 
 export function valueBytes({ value, text, base64 }: Partial<Row>): Uint8Array {

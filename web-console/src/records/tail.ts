@@ -1,6 +1,6 @@
 // Follows a topic over the live client, and keeps its newest records.
 
-import { LiveClient, LiveError, type SubscribeFields, type Subscription } from '../../../openapi/typescript/live';
+import { LiveClient, TidegateError, type SubscribeFields, type Subscription } from '../../../sdk/typescript/src';
 import { checkSession, SERVER } from '../api';
 import { parseWithRecords } from '../lib/json';
 import type { Row } from './record';
@@ -105,7 +105,7 @@ export class Tail {
   }
 
   private fail(error: unknown) {
-    if (error instanceof LiveError && error.code === 'unauthenticated') checkSession();
+    if (error instanceof TidegateError && error.code === 'unauthenticated') checkSession();
     this.change({ connection: 'ended', error: (error as { problem?: unknown }).problem ?? error }, true);
   }
 

@@ -1,9 +1,9 @@
 // The transactions that have not ended.
 
 import { queryOptions } from '@tanstack/react-query';
-import { call, listTransactions, type ListTransactionsResponse } from '../api';
+import { call, listTransactions, type TransactionPage } from '../api';
 
-export type Transaction = ListTransactionsResponse['items'][number];
+export type Transaction = TransactionPage['items'][number];
 
 /** One page has the oldest ones, and readers wait for those. */
 export const transactionsQuery = (topic?: string) =>

@@ -115,6 +115,8 @@ impl<'c> Login<'c> {
             return Err(AccessError::forbidden("the authorization id is not the user of the credential").into());
         }
 
+        caller.refuse_record_rules("use Kafka's protocol, which passes batches on unchanged")?;
+
         // 0 means that the credential does not end.
         let lifetime = caller.time_left().map_or(0, |left| left.as_millis().max(1));
         match &self.caller {

@@ -9,13 +9,14 @@ use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
-use tidegate_cluster::{FetchLimits, Fetched, GroupMember, GroupPoll};
+use tidegate_cluster::{FetchLimits, Fetched, Gateway, GroupMember, GroupPoll};
 use tidegate_types::{GroupId, Limits, MemberId, Offset};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::error::ApiError;
+use crate::filter::with_filter_fields;
 use crate::records::write_json::ValueShape;
 use crate::records::write_page::PageLimits;
 use crate::request::{GroupMemberPath, Handling, Json, NoParameters, Query, parse_json_as, read_body, require_range};
@@ -40,33 +41,39 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
         .routes(routes!(leave_group_by_post))
 }
 
-/// The request for new records.
-#[derive(Debug, Deserialize, ToSchema)]
-#[schema(example = json!({"cursor": "AQEAAA", "max_records": 500, "max_wait_ms": 25000}))]
-struct PollGroup {
-    /// The cursor of the member's last answer.
-    cursor: String,
-    /// Whether all records before the cursor are processed: the group then commits their offsets.
-    #[schema(nullable = false, default = true)]
-    ack: Option<bool>,
-    /// Offsets at which the member goes on, instead of those in the cursor. The committed offset does not move back.
-    #[schema(nullable = false, max_items = 10_000)]
-    seek: Option<Vec<SeekPosition>>,
-    /// Partitions of which this poll returns no records.
-    #[schema(nullable = false, max_items = 10_000)]
-    paused: Option<Vec<PausedPartition>>,
-    /// Maximum number of records.
-    #[schema(nullable = false, minimum = 1, maximum = 10_000, default = 500)]
-    max_records: Option<usize>,
-    /// Maximum size of the records in the response, in bytes. The first record is returned even if it is larger.
-    #[schema(nullable = false, minimum = 1, maximum = 67_108_864, default = 1_048_576)]
-    max_bytes: Option<usize>,
-    /// Maximum time to wait for records, in ms. The member counts as alive for this time and its session timeout.
-    #[schema(nullable = false, minimum = 0, maximum = 55_000, default = 25_000)]
-    max_wait_ms: Option<u64>,
-    /// The shape of the values, as in `fetchRecords`.
-    #[schema(value_type = Option<String>, nullable = false, default = "auto", pattern = "^(auto|json|text|base64)$")]
-    encoding: Option<ValueShape>,
+with_filter_fields! {
+    schema;
+    /// The request for new records.
+    #[derive(Debug, Deserialize, ToSchema)]
+    #[schema(example = json!({"cursor": "AQEAAA", "max_records": 500, "max_wait_ms": 25000}))]
+    struct PollGroup {
+        /// The cursor of the member's last answer.
+        cursor: String,
+        /// Whether all records before the cursor are processed: the group then commits their offsets.
+        #[schema(nullable = false, default = true)]
+        ack: Option<bool>,
+        /// Offsets at which the member goes on, instead of those in the cursor. The committed offset does not move
+        /// back.
+        #[schema(nullable = false, max_items = 10_000)]
+        seek: Option<Vec<SeekPosition>>,
+        /// Partitions of which this poll returns no records.
+        #[schema(nullable = false, max_items = 10_000)]
+        paused: Option<Vec<PausedPartition>>,
+        /// Maximum number of records.
+        #[schema(nullable = false, minimum = 1, maximum = 10_000, default = 500)]
+        max_records: Option<usize>,
+        /// Maximum size of the records in the response, in bytes. The first record is returned even if it is larger.
+        #[schema(nullable = false, minimum = 1, maximum = 67_108_864, default = 1_048_576)]
+        max_bytes: Option<usize>,
+        /// Maximum time to wait for records, in ms. The member counts as alive for this time and its session
+        /// timeout.
+        #[schema(nullable = false, minimum = 0, maximum = 55_000, default = 25_000)]
+        max_wait_ms: Option<u64>,
+        /// The shape of the values, as in `fetchRecords`.
+        #[schema(value_type = Option<String>, nullable = false, default = "auto", pattern = "^(auto|json|text|base64)$")]
+        encoding: Option<ValueShape>,
+        ..FilterFields,
+    }
 }
 
 /// A sign of life.
@@ -132,6 +139,7 @@ async fn join_group(
 /// there are records. If the response is lost, repeat the request: it returns the same records.
 ///
 /// When the member's partitions change, a poll returns at once, possibly without records. Continue with the new cursor.
+/// The group also passes the records that a filter leaves out.
 #[utoipa::path(
     post, path = "/v1/groups/{group}/members/{member}/poll", operation_id = "pollGroup", tag = "groups", params(GroupMemberPath),
     request_body(content = PollGroup, content_type = "application/json"),
@@ -143,10 +151,10 @@ async fn poll_group(
     _: Query<NoParameters>,
     body: Json<PollGroup>,
 ) -> Result<Response, ApiError> {
-    let Json { value: poll, ignored, permit: _ } = body;
-    let (limits, page_limits) = poll.limits(state.limits())?;
-    let cursor = path.read_cursor(&poll.cursor)?;
+    let Json { value: mut poll, ignored, permit: _ } = body;
     let gateway = state.gateway()?;
+    let (limits, page_limits) = poll.limits(gateway, state.limits())?;
+    let cursor = path.read_cursor(&poll.cursor)?;
     let (mut member, fetched) = gateway.poll_group(&path.group, &path.member, &cursor, &poll.what(limits)?).await?;
     let end = move |read: &[(Fetched, Offset)]| {
         read.iter()
@@ -242,11 +250,12 @@ impl PollGroup {
         })
     }
 
-    fn limits(&self, limits: &Limits) -> Result<(FetchLimits, PageLimits), ApiError> {
+    fn limits(&mut self, caller: &Gateway, limits: &Limits) -> Result<(FetchLimits, PageLimits), ApiError> {
         let max_bytes = self.max_bytes.unwrap_or(MAX_BYTES_DEFAULT.min(limits.max_bytes));
-        let page = body_page_limits(self.max_records, max_bytes, self.encoding, limits)?;
+        let filter = self.take_filter().compile(caller, '/')?;
+        let page = body_page_limits(self.max_records, max_bytes, self.encoding, filter, limits)?;
         let max_wait = body_wait(self.max_wait_ms.unwrap_or(MAX_WAIT_MS_DEFAULT.min(limits.max_wait_ms)), limits)?;
-        Ok((FetchLimits { max_bytes, min_bytes: 1, max_wait, max_offsets: None }, page))
+        Ok((FetchLimits { max_bytes: page.read_bytes(), min_bytes: 1, max_wait, max_offsets: None }, page))
     }
 }
 

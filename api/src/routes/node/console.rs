@@ -1,14 +1,15 @@
-//! Serves the web console from the files in the binary. All of its links are relative, because a proxy may have put a
-//! prefix before the paths.
+//! Serves the web console and the TypeScript client from the files in the binary. All links are relative, because a
+//! proxy may have put a prefix before the paths.
 
 use std::io::Read as _;
 
 use axum::Router;
 use axum::http::header::{
-    ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_SECURITY_POLICY, CONTENT_TYPE, VARY,
+    ACCEPT_ENCODING, ACCESS_CONTROL_ALLOW_ORIGIN, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_SECURITY_POLICY,
+    CONTENT_TYPE, VARY,
 };
 use axum::http::{HeaderMap, Uri};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::{IntoResponse, IntoResponseParts, Redirect, Response};
 use axum::routing::get;
 use flate2::read::GzDecoder;
 use tidegate_types::ErrorCode;
@@ -29,21 +30,14 @@ pub(crate) fn pages() -> Router<ApiState> {
         .route("/console", get(async || Redirect::permanent("console/")))
         .route("/console/", get(serve))
         .route("/console/{*path}", get(serve))
+        .route("/tidegate.js", get(serve_client))
 }
 
 /// Every path outside `assets/` is a view, and gets the one page.
 async fn serve(state: ApiState, uri: Uri, headers: HeaderMap) -> Result<Response, ApiError> {
-    let files = state.config().console;
     let path = uri.path().strip_prefix("/console/").unwrap_or_default();
     let name = if path.starts_with("assets/") { path } else { "index.html" };
-    let Some(&(_, packed)) = files.iter().find(|file| file.0 == name) else {
-        let detail = if files.is_empty() {
-            "this binary was built without the console: run `make run`"
-        } else {
-            "there is no such file"
-        };
-        return Err(ApiError::new(ErrorCode::RouteNotFound, detail));
-    };
+    let packed = file(&state, name)?;
     if name != path || name == "index.html" {
         let base = format!(r#"<base href="./{}""#, "../".repeat(path.matches('/').count()));
         let head = [
@@ -61,7 +55,33 @@ async fn serve(state: ApiState, uri: Uri, headers: HeaderMap) -> Result<Response
         (CACHE_CONTROL, "public, max-age=31536000, immutable"),
         (VARY, ACCEPT_ENCODING.as_str()),
     ];
-    if accepts_coding(&headers, ContentCoding::Gzip) {
+    respond(head, packed, &headers)
+}
+
+/// Any page may import the client. Whether it may call the node is decided by `cors.origins`.
+async fn serve_client(state: ApiState, headers: HeaderMap) -> Result<Response, ApiError> {
+    let head = [
+        (CONTENT_TYPE, "text/javascript; charset=utf-8"),
+        (CACHE_CONTROL, "public, max-age=300"),
+        (VARY, ACCEPT_ENCODING.as_str()),
+        (ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
+    ];
+    respond(head, file(&state, "tidegate.js")?, &headers)
+}
+
+fn file(state: &ApiState, name: &str) -> Result<&'static [u8], ApiError> {
+    let files = state.config().console;
+    let detail = if files.is_empty() {
+        "this binary was built without the console: run `make run`"
+    } else {
+        "there is no such file"
+    };
+    let found = files.iter().find_map(|&(own, packed)| (own == name).then_some(packed));
+    found.ok_or_else(|| ApiError::new(ErrorCode::RouteNotFound, detail))
+}
+
+fn respond(head: impl IntoResponseParts, packed: &'static [u8], request: &HeaderMap) -> Result<Response, ApiError> {
+    if accepts_coding(request, ContentCoding::Gzip) {
         return Ok((head, [(CONTENT_ENCODING, "gzip")], packed).into_response());
     }
     Ok((head, unpack(packed)?).into_response())

@@ -143,7 +143,7 @@ impl ExportQuery {
         let conditions = Conditions {
             isolation: Isolation::Committed,
             order: self.order.unwrap_or_default(),
-            filter: self.take_filter().compile('?')?,
+            filter: self.take_filter().compile(gateway, '?')?,
             from: self.from_timestamp.map(Timestamp::from_millis),
             to: self.to_timestamp.map(Timestamp::from_millis),
         };

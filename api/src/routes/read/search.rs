@@ -148,7 +148,7 @@ async fn search_topic(
     let conditions = Conditions {
         isolation: request.isolation.unwrap_or_default().into(),
         order: request.order.unwrap_or_default(),
-        filter: request.take_filter().compile('/')?,
+        filter: request.take_filter().compile(gateway, '/')?,
         from: request.from_timestamp.map(Timestamp::from_millis),
         to: request.to_timestamp.map(Timestamp::from_millis),
     };

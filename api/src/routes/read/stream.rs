@@ -189,7 +189,7 @@ impl FollowQuery {
             LiveStart { cursor: Some(last_event_id), ..LiveStart::default() }
         };
         let options = ReadOptions {
-            filter: self.take_filter().compile('?')?,
+            filter: self.take_filter().compile(state.gateway()?, '?')?,
             gateway: state.gateway()?.clone(),
             cache,
             format: Format::Line(ValueFormat {

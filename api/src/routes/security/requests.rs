@@ -1,9 +1,11 @@
 //! The JSON of tokens, scopes and rates in requests, and what the routes of accounts share.
 
+use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 use std::time::Duration;
 
 use serde::Deserialize;
+use tidegate_cluster::expression::Expression;
 use tidegate_cluster::security::{self, NamePattern, Operation};
 use tidegate_cluster::{NewToken, Principal};
 use tidegate_types::{GroupId, Offset, TopicName};
@@ -13,6 +15,8 @@ use crate::error::ApiError;
 use crate::request::require_range;
 
 const PATTERNS_MAX: usize = 32;
+const HEADERS_MAX: usize = 8;
+const RULE_CHARACTERS_MAX: usize = 255;
 const LABEL_CHARACTERS_MAX: usize = 128;
 const NUMBER_MAX: u64 = Offset::MAX.get();
 
@@ -78,6 +82,47 @@ pub(super) struct TokenScope {
     #[schema(required = false)]
     #[serde(default)]
     cluster: bool,
+    #[schema(value_type = TokenWrites, required = false)]
+    writes: Option<TokenWrites>,
+    /// The token reads only records for which this CEL expression is true, such as `headers.to == "ann"`. Needs cluster
+    /// version 9.
+    #[schema(nullable = false, max_length = 2000)]
+    filter: Option<String>,
+}
+
+/// What each record that a token writes must have. Needs cluster version 9.
+#[derive(Debug, Deserialize, ToSchema)]
+#[schema(example = json!({"key": "ann", "headers": {"author": "ann"}}))]
+pub(super) struct TokenWrites {
+    /// The key. A record without a key gets it; one with another key is refused.
+    #[schema(nullable = false, max_length = 255)]
+    key: Option<String>,
+    /// In place of `key`: the text with which each key begins.
+    #[schema(nullable = false, max_length = 255)]
+    key_prefix: Option<String>,
+    /// Up to 8 headers that the node adds. A record that has one of these names, in any case, is refused. Names and
+    /// values have up to 255 characters.
+    #[schema(required = false)]
+    #[serde(default)]
+    headers: BTreeMap<String, String>,
+}
+
+impl TokenWrites {
+    fn read(self) -> Result<security::WriteRule, ApiError> {
+        let Self { key, key_prefix, headers } = self;
+        let invalid = |code, detail| Err(ApiError::invalid("/scope/writes", code, detail));
+        let texts = headers.iter().flat_map(|(name, value)| [name, value]).chain(&key).chain(&key_prefix);
+        if texts.into_iter().any(|text| text.chars().count() > RULE_CHARACTERS_MAX) {
+            return invalid("too-long", "each text has at most 255 characters");
+        }
+        require_range("/scope/writes/headers", headers.len(), 0, HEADERS_MAX)?;
+
+        match (key.map(NamePattern::Name), key_prefix.map(NamePattern::Prefix)) {
+            (Some(_), Some(_)) => invalid("at-most-one-of", "give either key or key_prefix"),
+            (None, None) if headers.is_empty() => invalid("empty", "give key, key_prefix or headers"),
+            (key, prefix) => Ok(security::WriteRule { key: key.or(prefix), headers }),
+        }
+    }
 }
 
 impl TokenScope {
@@ -93,7 +138,12 @@ impl TokenScope {
         let topics = read("/scope/topics", self.topics, true)?;
         let groups = read("/scope/groups", self.groups, false)?;
         let transactional_ids = read("/scope/transactional_ids", self.transactional_ids, false)?;
-        Ok(security::Scope { actions: self.actions, topics, groups, transactional_ids, cluster: self.cluster })
+
+        let Self { actions, cluster, filter, .. } = self;
+        let writes = self.writes.map(TokenWrites::read).transpose()?;
+        let compiled = filter.as_deref().map(Expression::compile).transpose();
+        compiled.map_err(|detail| ApiError::invalid("/scope/filter", "invalid-expression", detail))?;
+        Ok(security::Scope { actions, topics, groups, transactional_ids, cluster, writes, filter })
     }
 }
 

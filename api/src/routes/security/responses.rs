@@ -1,5 +1,6 @@
 //! The JSON of tokens, scopes and rates in responses. Unlike those of requests, their schemas allow further fields.
 
+use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 
 use serde::Serialize;
@@ -52,6 +53,42 @@ pub(super) struct ScopeDetail {
     #[schema(required = false)]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     cluster: bool,
+    #[schema(value_type = WritesDetail, required = false)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    writes: Option<WritesDetail>,
+    /// The token reads only records for which this CEL expression is true.
+    #[schema(nullable = false)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    filter: Option<String>,
+}
+
+/// What each record that a token writes must have.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(example = json!({"key": "ann", "headers": {"author": "ann"}}))]
+pub(super) struct WritesDetail {
+    /// The key.
+    #[schema(nullable = false)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key: Option<String>,
+    /// The text with which each key begins.
+    #[schema(nullable = false)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_prefix: Option<String>,
+    /// The headers that the node adds.
+    #[schema(required = false)]
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    headers: BTreeMap<String, String>,
+}
+
+impl From<&security::WriteRule> for WritesDetail {
+    fn from(rule: &security::WriteRule) -> Self {
+        let (key, key_prefix) = match rule.key.clone() {
+            Some(NamePattern::Name(key)) => (Some(key), None),
+            Some(NamePattern::Prefix(prefix)) => (None, Some(prefix)),
+            None => (None, None),
+        };
+        Self { key, key_prefix, headers: rule.headers.clone() }
+    }
 }
 
 impl From<&security::Scope> for ScopeDetail {
@@ -59,7 +96,17 @@ impl From<&security::Scope> for ScopeDetail {
         let topics = scope.topics.iter().map(Into::into).collect();
         let groups = scope.groups.iter().map(Into::into).collect();
         let transactional_ids = scope.transactional_ids.iter().map(Into::into).collect();
-        Self { actions: scope.actions.clone(), topics, groups, transactional_ids, cluster: scope.cluster }
+        let writes = scope.writes.as_ref().map(Into::into);
+        let filter = scope.filter.clone();
+        Self {
+            actions: scope.actions.clone(),
+            topics,
+            groups,
+            transactional_ids,
+            cluster: scope.cluster,
+            writes,
+            filter,
+        }
     }
 }
 

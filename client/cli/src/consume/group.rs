@@ -27,6 +27,7 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) struct Reading<'a> {
     pub(super) group: &'a str,
     pub(super) topic: &'a str,
+    pub(super) filter: Option<&'a str>,
     /// The start or the end, if the group has not read the topic before.
     pub(super) from: PositionArgument,
     /// Whether to wait for new records.
@@ -46,7 +47,7 @@ pub(super) async fn consume(
     let client = invocation.client()?;
     // Errors are reported before they are retried.
     let consumer = client.group_consumer(reading.group).topic(reading.topic).client_id("tidegate consume");
-    let consumer = consumer.retry_timeout(Some(Duration::ZERO));
+    let consumer = consumer.filter(reading.filter).retry_timeout(Some(Duration::ZERO));
     let mut consumer = match reading.from {
         PositionArgument::Start => consumer.from_earliest().build(),
         PositionArgument::End => consumer.build(),

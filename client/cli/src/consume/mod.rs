@@ -25,6 +25,7 @@ Examples:
   tidegate consume flights --from -10 --follow          the last 10 of each partition, then new ones
   tidegate consume flights --from @2026-11-21T07:00 --until 1h -o ndjson
   tidegate consume flights -p 0 --from 1000 -n 5 -f '%o %k %v\\n'
+  tidegate consume flights --filter 'value.dep_delay > 60'
   tidegate consume flights --group billing --follow     share the topic with other members of the group
 
 Without -f and -o, a terminal gets a table, and a pipe or file gets only the values, one on each line.
@@ -62,6 +63,9 @@ pub(crate) struct Arguments {
     /// Only records with this key
     #[arg(short, long, value_name = "KEY", allow_hyphen_values = true)]
     key: Option<String>,
+    /// Only records for which this CEL expression is true, such as 'value.total > 100'
+    #[arg(long, value_name = "EXPRESSION")]
+    filter: Option<String>,
     /// Output format of each record; see below
     #[arg(short, visible_short_alias = 'F', long, value_name = "FORMAT", allow_hyphen_values = true)]
     format: Option<Template>,
@@ -72,7 +76,8 @@ pub(crate) fn run(arguments: &Arguments, invocation: &Invocation) -> Result<(), 
     invocation.block_on_to_end(async {
         if let Some(group) = &arguments.group {
             let Arguments { topic, from, follow, limit, .. } = arguments;
-            let reading = group::Reading { group, topic, from: *from, follow: *follow, limit: *limit };
+            let filter = arguments.filter.as_deref();
+            let reading = group::Reading { group, topic, filter, from: *from, follow: *follow, limit: *limit };
             let result = group::consume(&reading, invocation, &mut show).await;
             return finish(result, &mut show);
         }
@@ -108,8 +113,15 @@ async fn consume(arguments: &Arguments, invocation: &Invocation, show: &mut Show
     let key = arguments.key.as_ref().map(|key| Bytes::copy_from_slice(key.as_bytes()));
     // With a key, the number of records to read is not known.
     let limit = arguments.limit.filter(|_| key.is_none());
-    let options =
-        ReadOptions { follow: arguments.follow, key, limit, timeout: invocation.timeout(), ..ReadOptions::of(&topic) };
+    let filter = arguments.filter.clone();
+    let options = ReadOptions {
+        follow: arguments.follow,
+        key,
+        filter,
+        limit,
+        timeout: invocation.timeout(),
+        ..ReadOptions::of(&topic)
+    };
     let mut reader = Reader::open(&client, &topic.name, &spans, options).await?;
     copy(&mut reader, invocation, show, arguments.limit).await?;
     // Programs do not need the note.

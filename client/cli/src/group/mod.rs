@@ -6,6 +6,7 @@ mod offsets_file;
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
+use futures_util::StreamExt as _;
 use serde::Serialize;
 use tidegate_client::{
     Client, GroupDescription, GroupMember, GroupOffset, GroupPartition, GroupReset, GroupSummary, OffsetQuery,
@@ -18,6 +19,9 @@ use crate::invocation::Invocation;
 use crate::record::position::PositionArgument;
 use crate::terminal::numbers::{records, things};
 use crate::terminal::output::{CellColor, Field, Look, Output, styled_table};
+
+/// The concurrent requests of `group list`.
+const LAGS_AT_ONCE: usize = 16;
 
 /// The subcommands of `group`.
 #[derive(Debug, clap::Subcommand)]
@@ -97,7 +101,7 @@ pub(crate) fn run(command: &GroupCommand, invocation: &Invocation) -> Result<(),
     invocation.block_on(async {
         let client = invocation.read_client()?;
         match command {
-            GroupCommand::List => list(&invocation.watched(client.list_groups()).await?, output),
+            GroupCommand::List => list(&invocation.watched(with_lags(&client)).await?, output),
             GroupCommand::Describe { group } => {
                 let group = invocation.watched(client.describe_group(group)).await?;
                 output.named(&group.group_id, &group, |look| text(look, &group))
@@ -123,19 +127,37 @@ pub(crate) fn run(command: &GroupCommand, invocation: &Invocation) -> Result<(),
     })
 }
 
-fn list(groups: &[GroupSummary], output: &Output) -> Result<(), Failure> {
+/// A group in the list.
+#[derive(Debug, serde::Serialize)]
+struct Listed {
+    #[serde(flatten)]
+    group: GroupSummary,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lag_records: Option<u64>,
+}
+
+/// A group whose lag cannot be read is listed without it.
+async fn with_lags(client: &Client) -> Result<Vec<Listed>, Failure> {
+    let with_lag = |group: GroupSummary| async move {
+        Listed { lag_records: client.group_lag(&group.group_id).await.ok().flatten(), group }
+    };
+    Ok(futures_util::stream::iter(client.list_groups().await?).map(with_lag).buffered(LAGS_AT_ONCE).collect().await)
+}
+
+fn list(groups: &[Listed], output: &Output) -> Result<(), Failure> {
     output.list(
         groups,
-        |group| group.group_id.clone(),
+        |listed| listed.group.group_id.clone(),
         |look| {
-            let row = |group: &GroupSummary| {
+            let row = |Listed { group, lag_records }: &Listed| {
                 vec![
                     group.group_id.as_str().into(),
                     group.state.as_str().into(),
                     Field::count(group.member_count as u64),
+                    lag_records.map_or_else(|| "?".into(), Field::count),
                 ]
             };
-            styled_table(look, &["GROUP", "STATE", "MEMBERS"], groups.iter().map(row))
+            styled_table(look, &["GROUP", "STATE", "MEMBERS", "LAG"], groups.iter().map(row))
         },
     )
 }

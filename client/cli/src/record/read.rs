@@ -3,7 +3,7 @@
 //! Without `--follow`, partitions are read one after the other, so the output is always the same. With it, records come
 //! as they arrive, and the reader waits for a server that does not answer.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -58,6 +58,8 @@ pub(crate) struct ReadOptions {
     pub(crate) follow: bool,
     /// Only records with this key.
     pub(crate) key: Option<Bytes>,
+    /// Only records for which this CEL expression is true.
+    pub(crate) filter: Option<String>,
     /// The number of records that are needed.
     pub(crate) limit: Option<u64>,
     /// The value of `--timeout`.
@@ -76,8 +78,10 @@ impl ReadOptions {
 
 #[derive(Debug)]
 pub(crate) struct Reader {
-    /// `None` if there is nothing to read.
+    /// `None` if there is nothing to read, and with a filter.
     consumer: Option<Consumer>,
+    matching: Option<Matching>,
+    follows: bool,
     topic: String,
     encoding: Encoding,
     key: Option<Bytes>,
@@ -111,10 +115,13 @@ impl Reader {
             let until = span.end.map_or(Until::Never, Until::Offset);
             builder = builder.partition_between(topic, span.partition, StartPosition::Offset(span.next), until);
         }
-        let consumer = if is_empty { None } else { Some(builder.build().await?) };
+        let matching = options.filter.map(|filter| Matching::new(client, topic, spans, filter, options.follow));
+        let consumer = if is_empty || matching.is_some() { None } else { Some(builder.build().await?) };
         let end_times = spans.iter().filter_map(|span| Some((span.partition, span.end_time?))).collect();
         Ok(Self {
             consumer,
+            matching,
+            follows: options.follow,
             topic: topic.to_owned(),
             encoding: options.encoding,
             key: options.key,
@@ -128,7 +135,7 @@ impl Reader {
     /// # Errors
     /// Those of a fetch.
     pub(crate) async fn next(&mut self) -> Result<Option<Event>, Error> {
-        let Some(consumer) = &mut self.consumer else { return Ok(None) };
+        let Some(consumer) = &mut self.consumer else { return self.next_matching().await };
         loop {
             tokio::select! {
                 biased;
@@ -152,6 +159,68 @@ impl Reader {
                 }
             }
         }
+    }
+
+    async fn next_matching(&mut self) -> Result<Option<Event>, Error> {
+        let Some(matching) = &mut self.matching else { return Ok(None) };
+        match matching.next().await {
+            Ok(found) => Ok(found.map(|mut page| {
+                page.records.retain(|record| self.key.is_none() || record.key == self.key);
+                Event::Page(page)
+            })),
+            Err(error) if self.follows && error.may_pass() => {
+                tokio::time::sleep(CHECK_INTERVAL.max(error.retry_after())).await;
+                Ok(Some(Event::Retry(error.to_string())))
+            }
+            Err(error) => Err(error),
+        }
+    }
+}
+
+/// Reads the records that match a filter. The node applies it, so only these are sent.
+#[derive(Debug)]
+struct Matching {
+    client: Client,
+    topic: String,
+    filter: String,
+    follows: bool,
+    /// The offsets that are left.
+    spans: BTreeMap<u32, Span>,
+    pages: VecDeque<Page>,
+}
+
+impl Matching {
+    fn new(client: &Client, topic: &str, spans: &[Span], filter: String, follows: bool) -> Self {
+        let spans = spans.iter().filter(|span| !span.is_done()).map(|span| (span.partition, *span)).collect();
+        Self { client: client.clone(), topic: topic.to_owned(), filter, follows, spans, pages: VecDeque::new() }
+    }
+
+    /// `None` at the end. The call can be cancelled, and repeated after an error.
+    async fn next(&mut self) -> Result<Option<Page>, Error> {
+        while self.pages.is_empty() && !self.spans.is_empty() {
+            let (most, max_wait) = if self.follows { (usize::MAX, MAX_WAIT) } else { (1, Duration::ZERO) };
+            let offsets = self.spans.values().take(most).map(|span| (span.partition, span.next)).collect();
+            let mut page = self.client.fetch_matching(&self.topic, &offsets, &self.filter, max_wait).await?;
+
+            for (partition, next) in page.next_offsets {
+                let Some(span) = self.spans.get_mut(&partition) else { continue };
+                let mut records = Vec::from_iter(page.records.extract_if(.., |record| record.partition == partition));
+                let is_past = |record: &Record| {
+                    span.end.is_some_and(|end| record.offset >= end)
+                        || span.end_time.is_some_and(|time| record.timestamp >= time)
+                };
+                let past = records.iter().position(is_past);
+                records.truncate(past.unwrap_or(usize::MAX));
+
+                let scanned = next.min(span.end.unwrap_or(next)).saturating_sub(span.next);
+                span.next = next;
+                if past.is_some() || span.is_done() || (page.is_caught_up && !self.follows) {
+                    self.spans.remove(&partition);
+                }
+                self.pages.extend((scanned > 0).then_some(Page { partition, records, scanned }));
+            }
+        }
+        Ok(self.pages.pop_front())
     }
 }
 

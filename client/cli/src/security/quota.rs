@@ -5,6 +5,7 @@ use tidegate_client::security::{Quota, Rate, Usage};
 use super::words::{principal, safe};
 use crate::failure::Failure;
 use crate::invocation::Invocation;
+use crate::syntax::size::parse_bytes;
 use crate::terminal::output::{Field, Look, styled_table};
 
 /// The subcommands of `quota`.
@@ -45,10 +46,10 @@ pub(crate) struct RateArguments {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     requests_per_second: Option<u64>,
     /// The most bytes of requests per second
-    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "BYTES", value_parser = parse_bytes)]
     bytes_in_per_second: Option<u64>,
     /// The most bytes of responses per second
-    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "BYTES", value_parser = parse_bytes)]
     bytes_out_per_second: Option<u64>,
     /// The most concurrent requests, sockets and streams
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]

@@ -1,7 +1,7 @@
 //! `token …`: creates, lists and revokes tokens.
 
 use serde_json::json;
-use tidegate_client::security::{CreatedToken, NamePattern, NewToken, Operation, Scope, TokenInfo};
+use tidegate_client::security::{CreatedToken, NamePattern, NewToken, Operation, Scope, TokenInfo, WriteRule};
 
 use super::quota::{RATE_COLUMNS, RateArguments, rate_fields};
 use super::words::{end_text, lifetime, listed, operation, principal, safe, scope_text};
@@ -14,6 +14,7 @@ const CREATE_HELP: &str = "\
 Examples:
   TOKEN=$(tidegate token create --action read --topic orders)
   tidegate token create --action read,write --topic-prefix chat. --expires 1h --requests-per-second 20
+  tidegate token create --action read,write --topic chat --write-header author=ann --filter 'headers.room == \"a\"'
 
 A token lasts 10 minutes by default, and at most 30 days. It ends with your own credential, and cannot do more than that.";
 
@@ -68,6 +69,15 @@ pub(crate) struct TokenArguments {
     /// Allow --action on the cluster
     #[arg(long)]
     cluster: bool,
+    /// Let it write only records with this key. A * at its end stands for any rest
+    #[arg(long, value_name = "KEY", requires = "actions")]
+    write_key: Option<String>,
+    /// Let the node add this header to each record that it writes; can be repeated
+    #[arg(long = "write-header", value_name = "NAME=VALUE", requires = "actions", value_parser = header)]
+    write_headers: Vec<(String, String)>,
+    /// Let it read only records for which this CEL expression is true
+    #[arg(long, value_name = "EXPRESSION", requires = "actions")]
+    filter: Option<String>,
     /// Let it create tokens although it has --action
     #[arg(long)]
     can_mint: bool,
@@ -97,7 +107,9 @@ impl TokenArguments {
         let scope = match (self.actions.is_empty(), names_nothing) {
             (true, true) => None,
             (false, false) => {
-                Some(Scope { actions: self.actions.clone(), topics, groups, transactional_ids, cluster: self.cluster })
+                let Self { actions, cluster, filter, .. } = self;
+                let scope = Scope { actions: actions.clone(), topics, groups, transactional_ids, ..Scope::default() };
+                Some(Scope { cluster: *cluster, writes: self.write_rule(), filter: filter.clone(), ..scope })
             }
             (true, false) => {
                 return Err(Failure::Usage(
@@ -113,6 +125,18 @@ impl TokenArguments {
         let can_mint = self.can_mint.then_some(true);
         Ok(NewToken { name: self.name.clone(), expires_in_ms: self.expires, scope, rate: self.rate.rate(), can_mint })
     }
+
+    fn write_rule(&self) -> Option<WriteRule> {
+        let key_prefix = self.write_key.as_ref().and_then(|key| key.strip_suffix('*')).map(str::to_owned);
+        let key = self.write_key.clone().filter(|_| key_prefix.is_none());
+        let rule = WriteRule { key, key_prefix, headers: self.write_headers.iter().cloned().collect() };
+        (rule != WriteRule::default()).then_some(rule)
+    }
+}
+
+fn header(text: &str) -> Result<(String, String), String> {
+    let (name, value) = text.split_once('=').ok_or("a header is NAME=VALUE")?;
+    Ok((name.to_owned(), value.to_owned()))
 }
 
 pub(crate) fn run(command: &TokenCommand, invocation: &Invocation) -> Result<(), Failure> {

@@ -1,5 +1,7 @@
 //! The caller, and its tokens, API keys, tickets and sessions.
 
+use std::collections::BTreeMap;
+
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -51,6 +53,27 @@ pub struct Scope {
     pub transactional_ids: Vec<NamePattern>,
     /// Whether the operations apply to the cluster.
     pub cluster: bool,
+    /// What each record that it writes must have.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub writes: Option<WriteRule>,
+    /// It reads only records for which this CEL expression is true.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub filter: Option<String>,
+}
+
+/// What each record that a token writes must have.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct WriteRule {
+    /// The key. A record without a key gets it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
+    /// In place of `key`: the text with which each key begins.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key_prefix: Option<String>,
+    /// The node adds these headers, and refuses records that have them.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub headers: BTreeMap<String, String>,
 }
 
 /// The settings of a new token or API key.

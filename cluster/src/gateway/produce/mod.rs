@@ -20,6 +20,7 @@ pub(super) mod topic_rules;
 use std::sync::Arc;
 
 use tidegate_types::limits::BATCH_HEADER_BYTES;
+use tidegate_types::record::Header;
 use tidegate_types::{
     Limits, Offset, PartitionIndex, ProducerStamp, RecordBatch, RecordSet, RecordSetBuilder, Timestamp,
 };
@@ -41,7 +42,7 @@ use crate::forward::{PartitionRef, Slot};
 use crate::idempotence::{KeyScope, stamp_of_key};
 use crate::metadata::image::Topic;
 use crate::partition::Partition;
-use crate::security::Operation;
+use crate::security::{AccessError, Identity, Operation};
 
 /// A produce whose records are being read. Nothing is written before [`Produce::submit`].
 #[derive(Debug)]
@@ -52,6 +53,8 @@ pub struct Produce<'g> {
     options: ProduceOptions,
     stamp: Option<RequestStamp>,
     partitioner: Partitioner,
+    /// The caller's, if its token has a rule for records.
+    identity: Option<Arc<Identity>>,
     parts: Vec<Part<'g>>,
     /// For each partition of the topic, its place in `parts`; 0 if it has the first part or none. Empty until there is
     /// a second part.
@@ -124,6 +127,15 @@ impl Gateway {
                 return Err(violation("/expected_offset", "needs-partition", "a condition needs a partition"));
             }
         }
+        let identity = self.bound_identity();
+        match &mut options.identity {
+            RequestIdentity::Key(key) if identity.is_some() => *key = self.own_key(key),
+            // Another page could use up the numbers.
+            RequestIdentity::Sequence { .. } => {
+                self.refuse_record_rules("number its records; send an Idempotency-Key")?
+            }
+            RequestIdentity::Key(_) | RequestIdentity::None => {}
+        }
         options.routing = KeyRouting::of(&topic, &options);
         let routed_over = options.routing.map(|routing| routing.used);
         let partition_count = routed_over.unwrap_or(topic.partition_count());
@@ -147,6 +159,7 @@ impl Gateway {
             topic,
             options,
             stamp,
+            identity,
         })
     }
 }
@@ -163,8 +176,22 @@ impl<'g> Produce<'g> {
     ///
     /// # Errors
     /// [`ProduceError::TooMany`], [`ProduceError::PartitionNotFound`], [`ProduceError::TooLarge`],
-    /// [`ProduceError::RecordsTooLarge`]. The rest of the request need not be read.
+    /// [`ProduceError::RecordsTooLarge`]; [`Error::Access`] if it breaks the rule of the caller's token. The rest
+    /// of the request need not be read.
     pub fn push(&mut self, record: &NewRecord<'_>) -> Result<(), ProduceError> {
+        let identity = self.identity.clone();
+        let Some(rule) = identity.as_ref().and_then(|identity| identity.scope.as_ref()?.writes.as_ref()) else {
+            return self.add(record);
+        };
+
+        let key = rule.check(record.key, record.headers.iter().map(|header| header.name));
+        let key = key.map_err(|detail| Error::from(AccessError::forbidden(detail)))?;
+        let added = rule.headers.iter().map(|(name, value)| Header { name, value: Some(value.as_bytes()) });
+        let headers = Vec::from_iter(record.headers.iter().copied().chain(added));
+        self.add(&NewRecord { key, headers: &headers, ..*record })
+    }
+
+    fn add(&mut self, record: &NewRecord<'_>) -> Result<(), ProduceError> {
         let index = self.record_count;
         let limit = self.divisible_records().unwrap_or(self.rules.limits.records_per_request);
         if index >= limit {

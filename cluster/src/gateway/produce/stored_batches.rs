@@ -27,6 +27,7 @@ impl Produce<'_> {
         keeps_producers: bool,
         check_value: impl Fn(&Record<'_>) -> Result<(), &'static str>,
     ) -> Result<(), ProduceError> {
+        self.gateway.refuse_record_rules("write stored batches")?;
         self.add_content(batches);
         self.add_content(&self.options.partition.map_or(0, |partition| partition.get()).to_be_bytes());
         // The first error counts.
@@ -124,6 +125,7 @@ impl Produce<'_> {
         expected: Offset,
         check_value: impl Fn(&Record<'_>) -> Result<(), &'static str>,
     ) -> Result<(), ProduceError> {
+        self.gateway.refuse_record_rules("write stored batches")?;
         let limits = self.rules.limits;
         let mut reader = BatchReader::new(batches, limits);
         let mut copies = Vec::new();

@@ -179,6 +179,7 @@ impl Gateway {
         before: Option<&QueueSettings>,
         change: &QueueChange,
     ) -> Result<Option<ChangedQueue>, Error> {
+        self.refuse_record_rules("manage a queue")?;
         let settings = &queue.settings;
         if before.is_none() && settings.topics.is_empty() {
             return Err(violation("/topics", "empty", "a queue needs at least one topic"));

@@ -149,8 +149,8 @@ impl Gateway {
 
         // A key with one record that has never failed keeps nothing waiting.
         let is_known = |it: &SourceRef| it.has_dead_letters || queue.settings.topics.contains(&it.of.topic);
-        let may_work = self.may_work(&queue) && summary.sources.values().all(is_known);
-        keys.retain(|(first, length)| may_work && (*length > 1 || first.failures > 0));
+        let may_manage = self.may_manage(&queue) && summary.sources.values().all(is_known);
+        keys.retain(|(first, length)| may_manage && (*length > 1 || first.failures > 0));
         let mut reader = Reader::new(self, &queue, &summary.sources)?;
         let mut longest_keys = Vec::new();
         for (open, length) in keys {
@@ -175,7 +175,7 @@ impl Gateway {
         key: Option<&[u8]>,
         most: usize,
     ) -> Result<Peeked<PeekedRecord>, Error> {
-        let queue = self.queue_to_work(name)?;
+        let queue = self.queue_to_manage(name)?;
         within("?max_records", most, 1..=PEEK_RECORDS_MAX)?;
         if key.is_some() && queue.settings.rules.order != Order::Key {
             return Err(violation("?key", "needs-order", "only a queue with the order 'key' knows its keys"));
@@ -202,7 +202,7 @@ impl Gateway {
         from: u64,
         most: usize,
     ) -> Result<Peeked<PeekedLetter>, Error> {
-        let queue = self.queue_to_work(name)?;
+        let queue = self.queue_to_manage(name)?;
         within("?max_records", most, 1..=PEEK_RECORDS_MAX)?;
         let (of, log) = self.dead_letter_log(&queue).await?;
         let Reply::Describe(description) = self.ask_queue(&queue, QueueCall::Describe).await? else {

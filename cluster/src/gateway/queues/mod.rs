@@ -33,7 +33,7 @@ use crate::metadata::image::ClusterSecret;
 use crate::metadata::queue::QueueDefinition;
 use crate::queues::host::QueueCoordinator;
 use crate::queues::host::calls::{Call, QueueCall, Reply, SourceRefs};
-use crate::security::{Operation, Resource};
+use crate::security::{AccessError, Operation, Resource};
 
 /// The bit that each derived hash has, so that none is 0.
 const HASH_KIND: i64 = 1 << 62;
@@ -56,11 +56,21 @@ impl Gateway {
     /// Finds a queue whose records the caller may get.
     ///
     /// # Errors
-    /// [`Error::Access`] without `read` on the queue and on each of its topics; [`QueueError::NotFound`].
+    /// [`Error::Access`] without `read` on the queue and on each of its topics, or if the caller's token has another
+    /// filter than the queue; [`QueueError::NotFound`].
     pub fn queue_to_work(&self, name: &GroupId) -> Result<Arc<QueueDefinition>, Error> {
         let queue = self.queue_for(Operation::Read, name)?;
         self.authorize_member(name, queue.settings.topics.iter().map(TopicName::as_str))?;
+        if self.read_filter().is_some_and(|filter| queue.settings.filter != Some(filter)) {
+            return Err(AccessError::forbidden("this token works only on queues that have its filter").into());
+        }
         Ok(queue)
+    }
+
+    /// Finds a queue whose open records and dead letters the caller may see and move.
+    fn queue_to_manage(&self, name: &GroupId) -> Result<Arc<QueueDefinition>, Error> {
+        self.refuse_record_rules("manage a queue")?;
+        self.queue_to_work(name)
     }
 
     /// The coordinator can know of a topic that this node's definition of the queue still lacks.
@@ -73,10 +83,11 @@ impl Gateway {
         }
     }
 
-    /// Whether [`Gateway::queue_to_work`] succeeds. A missing right is not noted for the audit.
-    fn may_work(&self, queue: &QueueDefinition) -> bool {
+    /// Whether [`Gateway::queue_to_manage`] succeeds. A missing right is not noted for the audit.
+    fn may_manage(&self, queue: &QueueDefinition) -> bool {
         let topics = queue.settings.topics.iter().map(|topic| Resource::topic(topic.as_str()));
-        topics.chain([Resource::group(queue.name.as_str())]).all(|resource| self.may(Operation::Read, resource))
+        let mut needed = topics.chain([Resource::group(queue.name.as_str())]);
+        self.bound_identity().is_none() && needed.all(|resource| self.may(Operation::Read, resource))
     }
 
     /// # Errors

@@ -79,7 +79,7 @@ impl Gateway {
     /// [`Error::Invalid`], [`Error::OffsetOutOfRange`] beyond the end of a log, [`QueueError::NotFound`], and the
     /// errors of a write.
     pub async fn seek_queue(&self, name: &GroupId, target: SeekTarget) -> Result<(), Error> {
-        let queue = self.queue_to_work(name)?;
+        let queue = self.queue_to_manage(name)?;
         let mut positions = Vec::new();
         let mut discarded = Vec::new();
         match target {
@@ -124,7 +124,7 @@ impl Gateway {
         letters: &DeadLetters,
         choice: DeadLetterChoice,
     ) -> Result<u64, Error> {
-        let queue = self.queue_to_work(name)?;
+        let queue = self.queue_to_manage(name)?;
         let (of, log) = self.dead_letter_log(&queue).await?;
         let offsets = match letters {
             DeadLetters::Before(end) => {

@@ -15,11 +15,12 @@ use super::{HASH_KIND, unexpected};
 use crate::admission::Permit;
 use crate::coordinator::Recipient;
 use crate::error::{Error, QueueError};
+use crate::expression::Expression;
 use crate::fetch_wait::FetchWait;
 use crate::forward::{PartitionRef, Retry};
-use crate::gateway::Gateway;
+use crate::gateway::{Gateway, Work};
 use crate::metadata::queue::QueueDefinition;
-use crate::queues::host::calls::{Ask, Call, QueueCall, Reply, Settlement, Worked};
+use crate::queues::host::calls::{Ask, Call, QueueCall, Reply, Settlement, SourceRef, Worked};
 use crate::queues::{Delivery, End, Outcome, Receipt, Verdict, shortened};
 
 /// The records of one receive, and the verdicts of one request.
@@ -256,6 +257,7 @@ impl Gateway {
     fn ask_of(&self, queue: &QueueDefinition, request: &ReceiveRequest) -> Result<Ask, Error> {
         let secret = self.secret()?;
         let caller = self.caller().to_string();
+        let own_key = request.key.as_deref().map(|key| self.own_key(key));
         let half = |key: &str, part: &[u8]| {
             secret.derive_id(HASH_KIND, &[part, caller.as_bytes(), request.worker.as_bytes(), key.as_bytes()])
         };
@@ -263,7 +265,7 @@ impl Gateway {
             |key: &str| Uuid::from_u64_pair(half(key, b"high").cast_unsigned(), half(key, b"low").cast_unsigned());
         Ok(Ask {
             holder: shortened(&request.worker),
-            request: request.key.as_deref().map_or_else(Uuid::new_v4, hash).as_u128(),
+            request: own_key.as_deref().map_or_else(Uuid::new_v4, hash).as_u128(),
             max_records: request.max_records,
             per_key: request.per_key,
             lease_ms: request.lease_ms.unwrap_or(queue.settings.lease_ms),
@@ -311,6 +313,10 @@ impl Gateway {
         while let Some((&delivery, later)) = rest.split_first().filter(|_| failure.is_none()) {
             let Delivery { receipt, .. } = delivery;
             match reader.get(receipt.address).await {
+                Ok(Ok(record)) if self.is_foreign(&record, worked.sources.get(&receipt.address.source)).await? => {
+                    let error = Some(shortened("the filter of its worker's token does not match it"));
+                    settlements.push(Settlement { error, ..verdict_on(receipt, Verdict::Reject) });
+                }
                 Ok(Ok(record)) => {
                     let bytes = record.record.get().content_bytes();
                     if !received.jobs.is_empty() && received.memory.amount() + bytes > request.max_bytes {
@@ -344,6 +350,16 @@ impl Gateway {
         unsent.keep();
         // If they are not given back, their lease ends.
         failure.or(settled.err().filter(|_| received.jobs.is_empty())).map_or(Ok(()), Err)
+    }
+
+    /// Whether the caller's token may not read a record. A redriven one has not passed the filter of the queue.
+    async fn is_foreign(&self, record: &QueueRecord, source: Option<&SourceRef>) -> Result<bool, Error> {
+        let is_redriven = source.is_some_and(|source| source.has_dead_letters);
+        let Some(filter) = is_redriven.then(|| self.read_filter()).flatten() else { return Ok(false) };
+
+        let QueueRecord { partition: at, record, .. } = record.clone();
+        let matches = move || Expression::compile(&filter).ok()?.evaluate(at.partition, &record.get()).ok()?;
+        Ok(Box::pin(self.compute(Work::Unpacking, matches)).await? != Some(true))
     }
 
     async fn send_verdicts(

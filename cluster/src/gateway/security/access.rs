@@ -63,6 +63,7 @@ impl Gateway {
                 AccessError::forbidden(format!("the new credential must belong to {} too", self.caller())).into()
             );
         }
+        self.check_same_record_rules(other)?;
         self.caller.renew(other.identity());
         Ok(())
     }

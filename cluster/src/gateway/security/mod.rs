@@ -4,4 +4,5 @@ mod access;
 pub(super) mod accounts;
 mod audit;
 mod audit_outbox;
+mod record_rules;
 pub(super) mod usage;

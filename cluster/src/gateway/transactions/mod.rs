@@ -368,6 +368,7 @@ impl Gateway {
 
     fn request_key(&self, key: &str, step: &TransactionStep) -> Result<RequestKey, Error> {
         let secret = self.metadata().image.secret.ok_or(Error::LeaderUnavailable)?;
+        let key = self.own_key(key);
         let id = secret.derive_id(1 << 62, &[b"transaction", self.caller().name().as_bytes(), key.as_bytes()]);
         Ok(RequestKey { id, content: step.content() })
     }

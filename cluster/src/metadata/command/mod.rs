@@ -25,7 +25,7 @@ use super::secret::ClusterSecret;
 use super::version::{self, ACCOUNTS, EVIDENCE, FIRST, KAFKA, NODES, OWNERS, QUEUES, TRANSACTIONS};
 use crate::security::principal::Principal;
 use crate::security::{
-    AccountChange, AccountEntry, Acl, AuditEvent, AuditKind, Operation, ResourceType, Token, TokenKind,
+    AccountChange, AccountEntry, Acl, AuditEvent, AuditKind, Operation, ResourceType, Scope, Token, TokenKind,
 };
 
 /// A change of the metadata.
@@ -376,7 +376,11 @@ impl Command {
             | Self::Reassign { .. }
             | Self::CancelReassignment { .. } => NODES,
             Self::UnbindProducers { .. } => OWNERS,
-            Self::Accounts(change) | Self::AuditedAccounts { change, .. } if has_configs_of_group(change) => QUEUES,
+            Self::Accounts(change) | Self::AuditedAccounts { change, .. }
+                if has_configs_of_group(change) || has_scope(change, Scope::binds_records) =>
+            {
+                QUEUES
+            }
             Self::Accounts(change) | Self::AuditedAccounts { change, .. } if has_transactional_id(change) => {
                 TRANSACTIONS
             }
@@ -424,16 +428,20 @@ fn has_configs_of_group(change: &AccountChange) -> bool {
     has_acl(change, |acl| acl.resource_type == ResourceType::Group && is_on_configs(acl))
 }
 
-fn has_transactional_id(change: &AccountChange) -> bool {
-    let in_token = |token: &Token| token.scope.as_ref().is_some_and(|scope| !scope.transactional_ids.is_empty());
-    let in_tokens = match change {
+fn has_scope(change: &AccountChange, is_meant: impl Fn(&Scope) -> bool) -> bool {
+    let in_token = |token: &Token| token.scope.as_ref().is_some_and(&is_meant);
+    match change {
         AccountChange::CreateToken(token) => in_token(token),
         AccountChange::Import(part) => {
             part.entries.iter().any(|it| matches!(it, AccountEntry::Token(token) if in_token(token)))
         }
         _ => false,
-    };
-    in_tokens || has_acl(change, |acl| acl.resource_type == ResourceType::TransactionalId)
+    }
+}
+
+fn has_transactional_id(change: &AccountChange) -> bool {
+    has_scope(change, |scope| !scope.transactional_ids.is_empty())
+        || has_acl(change, |acl| acl.resource_type == ResourceType::TransactionalId)
 }
 
 fn creates_reusable_ticket(change: &AccountChange) -> bool {

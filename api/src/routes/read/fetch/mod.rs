@@ -25,6 +25,7 @@ use utoipa_axum::routes;
 use self::cursor::CursorStart;
 use self::query::{FetchBatchesQuery, FetchQuery};
 use crate::error::ApiError;
+use crate::filter::FilterFields;
 use crate::headers::{BATCHES, number_value};
 use crate::records::schemas::{FetchResponse, RawBytes};
 use crate::records::write_value;
@@ -82,8 +83,9 @@ async fn fetch_records(
 ) -> Result<Response, ApiError> {
     let cursor = query.cursor.clone();
     let rack = query.rack.clone();
-    let (mut fetch, page_limits) = query.into_request(state.limits())?;
     let gateway = state.gateway()?;
+    let of_token = gateway.read_filter();
+    let (mut fetch, page_limits) = query.into_request(of_token.as_deref(), state.limits())?;
     let topic = partition_of(gateway, path.topic.as_str(), path.partition)?;
     let start = match cursor {
         Some(text) => Some(Box::pin(CursorStart::find(gateway, &topic, path.partition, &text)).await?),
@@ -112,6 +114,11 @@ async fn fetch_records(
     }
     let mut headers = position_headers(&topic, &fetched, page.next_offset);
     headers.extend(preferred_replica(gateway, &topic, path.partition, rack.as_deref()));
+    if of_token.is_some() {
+        // A browser would show its next user the same page.
+        headers.remove(ETAG);
+        headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    }
     if is_known(request.headers(), &headers) {
         return Ok((StatusCode::NOT_MODIFIED, headers).into_response());
     }
@@ -168,12 +175,13 @@ async fn fetch_value(
         let future = Error::OffsetOutOfRange { requested: path.offset, earliest, latest, reason: RangeReason::Future };
         return Err(if is_end_known { future } else { Error::LeaderUnavailable }.into());
     };
-    let work = Work::on_batches(&batches);
+    let filter = FilterFields::default().compile(gateway, '?')?;
+    let work = if filter.is_some() { Work::Unpacking } else { Work::on_batches(&batches) };
     let in_flight = gateway.in_flight().clone();
     let encoding = topic.config.value_encoding;
     let json_depth = state.limits().json_depth;
     let find = move || -> Result<_, ApiError> {
-        let found = write_value::find(&batches, path.partition, offset, &in_flight)?;
+        let found = write_value::find(&batches, path.partition, offset, filter.as_deref(), &in_flight)?;
         Ok(found.map(|(found, permit)| (found.assuming(encoding, json_depth), permit)))
     };
     let found = gateway.compute(work, find).await??;
@@ -225,6 +233,7 @@ async fn fetch_batches(
     let rack = query.rack.clone();
     let fetch = query.into_request(state.limits())?;
     let gateway = state.gateway()?;
+    gateway.refuse_record_rules("read stored batches")?;
     let topic = partition_of(gateway, path.topic.as_str(), path.partition)?;
     let mut response = if gateway.has_files(&topic, path.partition) {
         let fetched = gateway.fetch_files(&topic, path.partition, fetch).await?;

@@ -1,6 +1,7 @@
 //! Reading several partitions with one request, and one wait for all of them.
 
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::response::Response;
@@ -14,7 +15,7 @@ use utoipa_axum::routes;
 use super::page::poll_after_ms;
 use super::query::{End, IsolationName, MAX_BYTES_DEFAULT, MAX_RECORDS_DEFAULT, RESETS, parse_reset};
 use crate::error::ApiError;
-use crate::filter::with_filter_fields;
+use crate::filter::{Filter, with_filter_fields};
 use crate::records::schemas::FetchedRecord;
 use crate::records::write_json::{ValueFormat, ValueShape};
 use crate::records::write_page::PageLimits;
@@ -141,7 +142,7 @@ async fn fetch_partitions(
         .ok_or_else(|| ApiError::invalid("/offset_reset", "offset-reset", RESETS))?;
     let isolation = request.isolation.unwrap_or_default().into();
     let mut from = request.starts()?;
-    let (mut fetch_limits, page_limits) = request.into_limits(state.limits())?;
+    let (mut fetch_limits, page_limits) = request.into_limits(state.gateway()?, state.limits())?;
     let order: Vec<_> = from.iter().map(|(partition, _)| partition.clone()).collect();
     let gateway = state.gateway()?;
     let offline = take_offline(gateway, &mut from);
@@ -192,12 +193,12 @@ fn take_offline(gateway: &Gateway, from: &mut Vec<(TopicPartition, StartPosition
 }
 
 impl FetchPartitions {
-    fn into_limits(mut self, limits: &Limits) -> Result<(FetchLimits, PageLimits), ApiError> {
+    fn into_limits(mut self, caller: &Gateway, limits: &Limits) -> Result<(FetchLimits, PageLimits), ApiError> {
         let max_bytes = self.max_bytes.unwrap_or(MAX_BYTES_DEFAULT.min(limits.max_bytes));
         let min_bytes = self.min_bytes.unwrap_or(1);
         require_range("/min_bytes", min_bytes, 0, limits.max_bytes)?;
-        let filter = self.take_filter().compile('/')?;
-        let page = PageLimits { filter, ..body_page_limits(self.max_records, max_bytes, self.encoding, limits)? };
+        let filter = self.take_filter().compile(caller, '/')?;
+        let page = body_page_limits(self.max_records, max_bytes, self.encoding, filter, limits)?;
         let max_wait = body_wait(self.max_wait_ms.unwrap_or(0), limits)?;
         // A wait for more than `max_bytes` would gain nothing.
         Ok((
@@ -246,6 +247,7 @@ pub(in crate::routes) fn body_page_limits(
     max_records: Option<usize>,
     max_bytes: usize,
     encoding: Option<ValueShape>,
+    filter: Option<Arc<Filter>>,
     limits: &Limits,
 ) -> Result<PageLimits, ApiError> {
     let max_records = max_records.unwrap_or(MAX_RECORDS_DEFAULT);
@@ -255,7 +257,7 @@ pub(in crate::routes) fn body_page_limits(
         max_records,
         max_bytes,
         format: ValueFormat { shape: encoding.unwrap_or_default(), json_depth: limits.json_depth },
-        filter: None,
+        filter,
     })
 }
 

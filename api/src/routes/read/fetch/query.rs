@@ -150,11 +150,15 @@ pub(in crate::routes) const MAX_RECORDS_DEFAULT: usize = 500;
 pub(in crate::routes) const MAX_BYTES_DEFAULT: usize = 1 << 20;
 
 impl FetchQuery {
-    /// The request, and the page that its answer is written to.
+    /// The request, and the page that its answer is written to. `of_token` is the filter of the caller's token.
     ///
     /// # Errors
     /// 400 `malformed-parameter`, 422 `validation-failed`.
-    pub(super) fn into_request(mut self, limits: &Limits) -> Result<(FetchRequest, PageLimits), ApiError> {
+    pub(super) fn into_request(
+        mut self,
+        of_token: Option<&str>,
+        limits: &Limits,
+    ) -> Result<(FetchRequest, PageLimits), ApiError> {
         let max_records = self.max_records.unwrap_or(MAX_RECORDS_DEFAULT);
         require_range("?max_records", max_records, 1, limits.records_per_request)?;
         let format = ValueFormat { shape: self.encoding.unwrap_or_default(), json_depth: limits.json_depth };
@@ -167,7 +171,7 @@ impl FetchQuery {
                 "a cursor is given without offset, timestamp, tail and at",
             ));
         }
-        let filter = self.take_filter().compile('?')?;
+        let filter = self.take_filter().compile_with(of_token, '?')?;
         let batches = FetchBatchesQuery {
             offset: self.offset,
             timestamp: self.timestamp,
@@ -302,7 +306,7 @@ mod tests {
     #[test]
     fn requests_stay_within_the_limits() {
         let limits = Limits::default();
-        let (request, page) = FetchQuery::default().into_request(&limits).unwrap();
+        let (request, page) = FetchQuery::default().into_request(None, &limits).unwrap();
         let expected = FetchRequest {
             position: StartPosition::Earliest,
             reset: OffsetReset::Error,
@@ -311,7 +315,7 @@ mod tests {
         };
         assert_eq!((request, page.max_records, page.max_bytes), (expected, 500, 1 << 20));
         let tail = FetchQuery { tail: Some(3), max_bytes: Some(10), min_bytes: Some(20), ..FetchQuery::default() };
-        let (tail, _) = tail.into_request(&limits).unwrap();
+        let (tail, _) = tail.into_request(None, &limits).unwrap();
         assert_eq!((tail.position, tail.limits.min_bytes), (StartPosition::Tail(3), 10));
         for query in [
             FetchQuery { offset: Some(1), at: Some(End::Latest), ..FetchQuery::default() },
@@ -323,9 +327,9 @@ mod tests {
             FetchQuery { max_wait_ms: Some(55_001), ..FetchQuery::default() },
         ] {
             let shown = format!("{query:?}");
-            assert_eq!(query.into_request(&limits).unwrap_err().code(), ErrorCode::ValidationFailed, "{shown}");
+            assert_eq!(query.into_request(None, &limits).unwrap_err().code(), ErrorCode::ValidationFailed, "{shown}");
         }
         let query = FetchQuery { offset_reset: Some("none".into()), ..FetchQuery::default() };
-        assert_eq!(query.into_request(&limits).unwrap_err().code(), ErrorCode::MalformedParameter);
+        assert_eq!(query.into_request(None, &limits).unwrap_err().code(), ErrorCode::MalformedParameter);
     }
 }

@@ -1,9 +1,0 @@
-# How oapi-codegen is to make the client.
-package: tidegate
-output: tidegate/client.gen.go
-generate:
-  models: true
-  client: true
-output-options:
-  # These operations are for senders that exist already.
-  exclude-tags: [kafka-rest]

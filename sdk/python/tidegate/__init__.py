@@ -1,0 +1,14 @@
+"""The client of Tidegate. `Tidegate` blocks, and `AsyncTidegate` is the same for asyncio."""
+
+from ._async import AsyncTidegate
+from ._errors import Reject, RetryAfter, TidegateError
+from ._group import Batch
+from ._producer import Delivery
+from ._records import Gap, Job, Record, RecordOptions
+from ._sync import Tidegate
+from ._transaction import Transaction
+
+__all__ = [
+    "AsyncTidegate", "Batch", "Delivery", "Gap", "Job", "Record", "RecordOptions", "Reject", "RetryAfter", "Tidegate",
+    "TidegateError", "Transaction",
+]

@@ -1,0 +1,146 @@
+"""Follows a topic over one stream, and opens another at its cursor when that breaks."""
+
+import asyncio
+import json
+import time
+from collections.abc import AsyncGenerator, Callable
+from typing import Any, Literal, TypedDict
+
+import httpx
+
+from ._errors import TidegateError
+from ._records import Gap, Record, fields_of, log_gap
+from ._transport import Call, Operation, Transport, backoff, log, persist
+from .api import AsyncApi
+
+STREAM = Operation("GET", "/v1/topics/{topic}/stream", "always", False, None)
+# A node sends a sign of life far more often.
+SILENCE_SECONDS = 45.0
+
+
+class FollowOptions(TypedDict, total=False):
+    # Where to begin. `state` is the latest record of each key. The default is `latest`.
+    start: Literal["earliest", "latest", "state"]
+    # In place of `start`: the `cursor` of a record, after which to go on.
+    cursor: str
+    # A CEL expression that is true for the wanted records.
+    filter: str
+    # The loop ends when it has caught up, and then has had no record for so many seconds.
+    idle_timeout: float
+    # It is told of missing records. The default logs a warning.
+    on_gap: Callable[[Gap], object]
+
+
+class Follower:
+    def __init__(self, transport: Transport, topic: str, options: FollowOptions) -> None:
+        if unknown := options.keys() - FollowOptions.__annotations__.keys():
+            raise TypeError(f"follow has no option {', '.join(unknown)}")
+        self._transport = transport
+        self._topic = topic
+        self._options = options
+        self._cursor = options.get("cursor")
+        self._has_begun = False
+        self._failures = 0
+        self._idle_since: float | None = None
+        self._frames: AsyncGenerator[Any, None] | None = None
+
+    async def next_records(self) -> list[Record] | None:
+        """`None` when the idle time is over."""
+        if self._idle_since is not None:
+            self._idle_since = time.monotonic()
+        while True:
+            frames = self._frames = self._frames or await self._open()
+            idle_seconds = self._idle_seconds()
+            try:
+                async with asyncio.timeout(min(idle_seconds, SILENCE_SECONDS)):
+                    frame = await anext(frames)
+            except (TimeoutError, StopAsyncIteration, httpx.HTTPError, ValueError) as error:
+                if isinstance(error, TimeoutError) and idle_seconds <= SILENCE_SECONDS:
+                    return None
+                await self._reopen(error)
+                continue
+
+            if records := await self._take(frame):
+                return records
+
+    async def close(self) -> None:
+        frames, self._frames = self._frames, None
+        if frames:
+            await frames.aclose()
+
+    def _idle_seconds(self) -> float:
+        timeout = self._options.get("idle_timeout", float("inf"))
+        return float("inf") if self._idle_since is None else self._idle_since + timeout - time.monotonic()
+
+    async def _open(self) -> AsyncGenerator[Any, None]:
+        start = {"cursor": self._cursor} if self._cursor else {"at": self._options.get("start", "latest")}
+        call = Call(STREAM, {"topic": self._topic}, {**start, "format": "ndjson", "filter": self._options.get("filter")})
+        response = await (persist(lambda: self._transport.stream(call)) if self._has_begun else self._transport.stream(call))
+        if not response.headers.get("content-type", "").endswith("ndjson"):
+            await response.aclose()
+            raise TidegateError("bad-answer", "the answer is no stream of records; is a proxy in between?")
+        self._has_begun = True
+        return frames_of(response)
+
+    async def _reopen(self, cause: Exception) -> None:
+        log.info("the stream has ended (%r); trying again", cause)
+        await self.close()
+        self._idle_since = None
+        self._transport.change_server()
+        await asyncio.sleep(backoff(self._failures))
+        self._failures += 1
+
+    async def _take(self, frame: Any) -> list[Record]:
+        records = []
+        match frame["op"]:
+            case "records":
+                self._failures = 0
+                for given in frame["records"]:
+                    records += await self._fetch(given) if "omitted" in given else [given]
+            case "caught_up":
+                self._idle_since = time.monotonic()
+            case "gap":
+                self._report(Gap(self._topic, frame["partition"], frame["from"], frame["to"], frame["reason"]))
+            case "error":
+                error = TidegateError.of_problem(frame["problem"])
+                # The next stream asks for a new token.
+                if not error.retryable and error.code != "unauthenticated":
+                    raise error
+                await self._reopen(error)
+
+        self._cursor = frame.get("cursor", self._cursor)
+        taken = [Record(*fields_of(self._topic, given)) for given in records]
+        if taken:
+            taken[-1].cursor = self._cursor
+        return taken
+
+    async def _fetch(self, omitted: Any) -> list[Any]:
+        """Gets a record that is too large for the stream."""
+        api = AsyncApi(self._transport.send)
+        partition = omitted["partition"]
+        offset = omitted["offset"]
+        page = await persist(
+            lambda: api.fetch_records(self._topic, partition, offset=offset, max_records=1, offset_reset="earliest")
+        )
+        found = [record for record in page["records"] if record["offset"] == offset]
+        if not found:
+            self._report(Gap(self._topic, partition, offset, offset + 1, "retention"))
+        return found
+
+    def _report(self, gap: Gap) -> None:
+        self._options.get("on_gap", log_gap)(gap)
+
+
+async def frames_of(response: httpx.Response) -> AsyncGenerator[Any, None]:
+    # `aiter_lines` of httpx also splits at U+2028 and other characters that JSON leaves as they are.
+    rest = bytearray()
+    try:
+        async for part in response.aiter_bytes():
+            *ends, begun = part.split(b"\n")
+            for end in ends:
+                line, rest = rest + end, bytearray()
+                if line:
+                    yield json.loads(line)
+            rest += begun
+    finally:
+        await response.aclose()

@@ -1,0 +1,235 @@
+"""A member of a consumer group. Each poll commits the batch before it; heartbeats keep the member meanwhile."""
+
+import asyncio
+import contextlib
+import time
+import uuid
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Literal, TypedDict
+
+from ._errors import TidegateError
+from ._producer import Producer
+from ._records import Gap, Record, fields_of, log_gap
+from ._transport import log, persist
+from .api import AsyncApi
+from .types import JoinGroup, OffsetItem, PollGroup, PollResponse
+
+POLL_SECONDS = 20.0
+# The time for leaving. After it the group waits for the session timeout.
+LEAVE_SECONDS = 10.0
+RECORDS_MAX = 5_000
+# A batch grows while the program handles it faster than this, and shrinks otherwise.
+BATCH_SECONDS = 1.0
+LOST_CODES = {"unknown-member", "fenced-member-epoch"}
+
+
+class GroupOptions(TypedDict, total=False):
+    # Where a new group begins. The default is `earliest`.
+    start: Literal["earliest", "latest"]
+    # A CEL expression. The group passes the records for which it is not true.
+    filter: str
+    # The loop ends after so many seconds without a record.
+    idle_timeout: float
+    max_records: int
+    session_timeout_ms: int
+    max_poll_interval_ms: int
+    # It is told of missing records. The default logs a warning.
+    on_gap: Callable[[Gap], object]
+
+
+@dataclass
+class Batch:
+    """The records of one poll. A transaction can commit them together with their results."""
+
+    records: list[Record]
+    group: str
+    member_id: str
+    from_cursor: str
+    cursor: str
+    # The program is done with so many records.
+    handled: int = 0
+    # Other members may have its partitions now, so it is not committed.
+    is_lost: bool = False
+
+    def __iter__(self) -> Iterator[Record]:
+        return iter(self.records)
+
+    def __len__(self) -> int:
+        return len(self.records)
+
+    def one_by_one(self) -> Iterator[Record]:
+        """A record counts as handled when the next one is asked for."""
+        for record in self.records:
+            if self.is_lost:
+                return
+            yield record
+            self.handled += 1
+
+
+class Member:
+    def __init__(
+        self,
+        api: AsyncApi,
+        producer: Producer,
+        topics: str | Sequence[str],
+        group: str,
+        options: GroupOptions,
+    ) -> None:
+        if unknown := options.keys() - GroupOptions.__annotations__.keys():
+            raise TypeError(f"a group has no option {', '.join(unknown)}")
+        self._api = api
+        self._producer = producer
+        self._topics = [topics] if isinstance(topics, str) else list(topics)
+        self._group = group
+        self._options = options
+
+        self._id: str | None = None
+        self._cursor = ""
+        self._has_joined = False
+        self._has_partitions = False
+        self._heartbeat_seconds = 0.0
+        self._heartbeats: asyncio.Task[None] | None = None
+        self._batch: Batch | None = None
+        self._delivered_at = 0.0
+        self._raised_before: TidegateError | None = None
+        self._records = 10
+        self._closing: asyncio.Task[None] | None = None
+
+    async def next_batch(self) -> Batch | None:
+        """Commits the last batch. Returns `None` when the idle time is over."""
+        if self._batch:
+            await self._finish(self._batch)
+
+        idle_since = time.monotonic()
+        idle_timeout = self._options.get("idle_timeout", float("inf"))
+        while not self._closing:
+            wait = min(POLL_SECONDS, max(0.0, idle_since + idle_timeout - time.monotonic()))
+            from_cursor, polled = await (persist(lambda: self._poll(wait)) if self._has_joined else self._poll(wait))
+            if polled is None:
+                continue
+            for gap in polled["skipped"]:
+                report = self._options.get("on_gap", log_gap)
+                report(Gap(gap["topic"], gap["partition"], gap["from_offset"], gap["to_offset"], gap["reason"]))
+
+            if records := [Record(*fields_of(given["topic"], given)) for given in polled["records"]]:
+                self._batch = Batch(records, self._group, self._id or "", from_cursor, polled["cursor"])
+                self._delivered_at = time.monotonic()
+                self._raised_before = self._producer.last_raised
+                self._heartbeats = asyncio.create_task(self._keep_alive(self._batch))
+                return self._batch
+
+            self._cursor = polled["cursor"]
+            if polled.get("scanned_records") or bool(polled["assignment"]) != self._has_partitions:
+                idle_since = time.monotonic()
+            elif time.monotonic() >= idle_since + idle_timeout:
+                break
+            self._has_partitions = bool(polled["assignment"])
+        return None
+
+    async def close(self) -> None:
+        """Commits the records that were handled, and leaves. A failure to do so is only logged."""
+        self._closing = self._closing or asyncio.create_task(self._close())
+        await asyncio.shield(self._closing)
+
+    async def _finish(self, batch: Batch) -> None:
+        # The results of a record are written before the record is committed.
+        try:
+            await self._producer.confirm(self._raised_before)
+        except BaseException:
+            batch.is_lost = True
+            raise
+        self._stop_heartbeats()
+        self._batch = None
+        self._cursor = batch.cursor
+        if batch.is_lost:
+            await self._leave(None)
+
+        is_fast = time.monotonic() - self._delivered_at < BATCH_SECONDS
+        self._records = min(RECORDS_MAX, 4 * self._records) if is_fast else max(1, self._records // 2)
+
+    async def _poll(self, wait: float) -> tuple[str, PollResponse | None]:
+        """Returns the cursor that was sent, and the answer; `None` if the member has to join again."""
+        member = self._id or await self._join()
+        request: PollGroup = {"cursor": self._cursor, "max_wait_ms": round(wait * 1000)}
+        request["max_records"] = self._options.get("max_records", self._records)
+        if "filter" in self._options:
+            request["filter"] = self._options["filter"]
+        try:
+            return self._cursor, await self._api.poll_group(self._group, member, request)
+        except TidegateError as error:
+            if error.code not in LOST_CODES:
+                raise
+            log.warning("%s; joining again", error)
+            await self._leave(None)
+            return "", None
+
+    async def _join(self) -> str:
+        if not self._has_joined:
+            # A group would wait for a missing topic, whose name is probably wrong.
+            await asyncio.gather(*map(self._api.get_topic, self._topics))
+
+        member = uuid.uuid4().hex
+        start = self._options.get("start", "earliest")
+        request: JoinGroup = {"topics": self._topics, "offset_reset": start, "join_id": member, "client_id": "python"}
+        if "session_timeout_ms" in self._options:
+            request["session_timeout_ms"] = self._options["session_timeout_ms"]
+        if "max_poll_interval_ms" in self._options:
+            request["max_poll_interval_ms"] = self._options["max_poll_interval_ms"]
+        joined = await self._api.join_group(self._group, member, request)
+
+        self._id = member
+        self._cursor = joined["cursor"]
+        self._has_joined = True
+        self._has_partitions = bool(joined["assignment"])
+        self._heartbeat_seconds = joined["session_timeout_ms"] / 4000
+        return member
+
+    async def _keep_alive(self, batch: Batch) -> None:
+        while True:
+            await asyncio.sleep(self._heartbeat_seconds)
+            try:
+                await self._api.heartbeat(batch.group, batch.member_id, {"cursor": batch.cursor})
+            except TidegateError as error:
+                log.warning("a heartbeat has failed: %s", error)
+                if error.code in LOST_CODES:
+                    batch.is_lost = True
+                    return
+
+    def _stop_heartbeats(self) -> None:
+        if self._heartbeats:
+            self._heartbeats.cancel()
+
+    async def _leave(self, cursor: str | None) -> None:
+        member, self._id = self._id, None
+        try:
+            async with asyncio.timeout(LEAVE_SECONDS):
+                if member:
+                    await self._api.leave_group(self._group, member, cursor=cursor)
+        except (TidegateError, TimeoutError) as error:
+            log.warning("the member could not leave its group, so records may come again: %r", error)
+
+    async def _close(self) -> None:
+        batch = self._batch
+        cursor = None if batch else self._cursor
+        try:
+            if batch and batch.handled and not batch.is_lost:
+                await self._producer.confirm(self._raised_before)
+                if batch.handled == len(batch):
+                    cursor = batch.cursor
+                else:
+                    await self._commit_handled(batch)
+        finally:
+            self._stop_heartbeats()
+            await self._leave(cursor)
+
+    async def _commit_handled(self, batch: Batch) -> None:
+        last = {(record.topic, record.partition): record for record in batch.records[: batch.handled]}
+        offsets = [OffsetItem(topic=it.topic, partition=it.partition, next_offset=it.offset + 1) for it in last.values()]
+        with contextlib.suppress(TidegateError, TimeoutError):
+            async with asyncio.timeout(LEAVE_SECONDS):
+                await self._api.commit_member_offsets(
+                    batch.group, batch.member_id, {"cursor": batch.cursor, "offsets": offsets}
+                )
+                return
+        log.warning("the last records are not committed, so they come again")

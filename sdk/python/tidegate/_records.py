@@ -1,0 +1,114 @@
+"""Records as programs have them, and their JSON."""
+
+from base64 import b64decode, b64encode
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any, TypedDict
+
+from ._transport import encode_json, log
+
+
+class RecordOptions(TypedDict, total=False):
+    """What a new record can have besides its value. The last four are for queues."""
+
+    key: str | bytes | None
+    headers: Mapping[str, str | bytes | None]
+    partition: int
+    timestamp: int
+    delay_ms: int
+    deliver_at: int
+    ttl_ms: int
+    priority: int
+
+
+OPTIONS = frozenset(RecordOptions.__annotations__)
+
+
+@dataclass(slots=True)
+class Record:
+    """A record that was read. `timestamp` is in ms since 1970-01-01 UTC.
+
+    `value` is parsed JSON, `str` for a text, `bytes` for anything else, and `None` for a tombstone. Of a repeated header,
+    `headers` has the last one. `json` is the record as the node has sent it.
+    """
+
+    topic: str
+    partition: int
+    offset: int
+    timestamp: int
+    key: str | bytes | None
+    value: Any
+    headers: dict[str, str | bytes | None]
+    json: dict[str, Any]
+    # Only from `follow`, for the last record of each group that has arrived together.
+    cursor: str | None = None
+
+
+@dataclass(slots=True)
+class Job(Record):
+    """A record under the lease of a queue. `id` is the same in each of its deliveries."""
+
+    queue: str = ""
+    id: str = ""
+    delivery: int = 1
+    receipt: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Gap:
+    """A reader goes on at another offset, for example because retention has deleted records."""
+
+    topic: str
+    partition: int
+    from_offset: int
+    to_offset: int
+    reason: str
+
+
+def log_gap(gap: Gap) -> None:
+    log.warning("records are missing: %s", gap)
+
+
+def encode(value: Any, options: RecordOptions) -> bytes:
+    """Raises `TypeError` or `ValueError` if the value is no JSON."""
+    if not OPTIONS.issuperset(options):
+        raise TypeError(f"a record has no {', '.join(options.keys() - OPTIONS)}")
+    fields: dict[str, Any] = {name: given for name, given in options.items() if given is not None}
+
+    if isinstance(value, str):
+        fields["text"] = value
+    elif isinstance(value, bytes | bytearray | memoryview):
+        fields["base64"] = b64encode(value).decode()
+    elif value is None:
+        fields["tombstone"] = True
+    else:
+        fields["value"] = value
+
+    key = fields.get("key", "")
+    if isinstance(key, bytes):
+        fields["key_base64"] = b64encode(fields.pop("key")).decode()
+    elif not isinstance(key, str):
+        raise TypeError(f"a key is str or bytes, not {type(key).__name__}")
+    if "headers" in fields:
+        fields["headers"] = [encode_header(name, given) for name, given in fields["headers"].items()]
+    return encode_json(fields).encode()
+
+
+def encode_header(name: str, value: str | bytes | None) -> dict[str, str]:
+    if isinstance(value, bytes):
+        return {"name": name, "base64": b64encode(value).decode()}
+    return {"name": name} if value is None else {"name": name, "value": value}
+
+
+def content(given: Mapping[str, Any]) -> Any:
+    """The value of a record or of a header."""
+    if "value" in given:
+        return given["value"]
+    return b64decode(given["base64"]) if "base64" in given else given.get("text")
+
+
+def fields_of(topic: str, given: Any) -> tuple[str, int, int, int, str | bytes | None, Any, dict[str, Any], Any]:
+    """The fields of a `Record`, in their order."""
+    key = b64decode(given["key_base64"]) if "key_base64" in given else given.get("key")
+    headers = {header["name"]: content(header) for header in given["headers"]} if "headers" in given else {}
+    return topic, given["partition"], given["offset"], given["timestamp"], key, content(given), headers, given

@@ -1,0 +1,177 @@
+"""The blocking client. It runs the one for asyncio on a thread, so batches and heartbeats go on while the program works."""
+
+import asyncio
+import atexit
+import contextlib
+import os
+import ssl
+import threading
+from collections.abc import Callable, Coroutine, Generator, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any, Self, TypeVar, Unpack
+
+from ._async import AsyncTidegate
+from ._errors import TidegateError
+from ._follow import Follower, FollowOptions
+from ._group import Batch, GroupOptions, Member
+from ._producer import Delivery
+from ._records import Job, Record, RecordOptions, encode
+from ._transaction import Transaction, abandon
+from ._transport import TokenSource
+from ._worker import WorkOptions
+from .api import Api
+
+T = TypeVar("T")
+
+
+class Tidegate:
+    """A client of a cluster. Threads may share it. After `fork`, the child needs its own.
+
+    `servers` are addresses, in a list or with commas. `token` is a bearer token, or a function that returns a new one.
+    `timeout` is the seconds for which a call is repeated, at most 300. `verify` is passed to httpx.
+    """
+
+    def __init__(
+        self,
+        servers: str | Sequence[str] = "http://127.0.0.1:8080",
+        *,
+        token: TokenSource | None = None,
+        timeout: float = 120,
+        verify: ssl.SSLContext | bool = True,
+    ) -> None:
+        self._client = AsyncTidegate(servers, token=token, timeout=timeout, verify=verify)
+        self._loop = asyncio.new_event_loop()
+        self._thread = threading.Thread(target=self._loop.run_forever, name="tidegate", daemon=True)
+        self._thread.start()
+        self._process = os.getpid()
+        self._is_closed = False
+        self.api = Api(lambda call: self._run(self._client._transport.send(call)))
+        # A program that ends without `close` would lose its last records.
+        atexit.register(self.close)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def produce(self, topic: str, value: Any, **options: Unpack[RecordOptions]) -> Delivery:
+        """Adds a record to its batch, which is written once and in order.
+
+        `bytes` are stored as they are, a `str` as text, `None` as a tombstone, and anything else as JSON. If the record
+        fails, `result()` raises its error, or else the next `produce`, `flush` or `close`.
+        """
+        self._check()
+        record = encode(value, options)
+        producer = self._client._producer
+        if producer.is_full():
+            self._run(producer.until_room())
+        return producer.add(self._loop, topic, record)
+
+    def flush(self) -> None:
+        """Waits until the records so far are written."""
+        self._run(self._client.flush())
+
+    def consume(
+        self, topics: str | Sequence[str], *, group: str, **options: Unpack[GroupOptions]
+    ) -> Generator[Record, None, None]:
+        """Reads as a member of a group. A record is committed after the loop has asked for the next one."""
+        with contextlib.closing(self.batches(topics, group=group, **options)) as batches:
+            for batch in batches:
+                yield from batch.one_by_one()
+
+    def batches(
+        self, topics: str | Sequence[str], *, group: str, **options: Unpack[GroupOptions]
+    ) -> Generator[Batch, None, None]:
+        """As `consume`, with the records of one poll at a time."""
+        member = self._client._join(topics, group, options)
+        try:
+            while batch := self._run(member.next_batch()):
+                yield batch
+        finally:
+            self._end(member)
+
+    def follow(self, topic: str, **options: Unpack[FollowOptions]) -> Generator[Record, None, None]:
+        """Reads all partitions without a group, and then waits for new records."""
+        follower = self._client._follow(topic, options)
+        try:
+            while records := self._run(follower.next_records()):
+                yield from records
+        finally:
+            self._end(follower)
+
+    def work(self, queue: str, handler: Callable[[Job], object], **options: Unpack[WorkOptions]) -> None:
+        """Runs a handler for each job of a queue, on threads. Ctrl-C lets the running handlers finish.
+
+        A handler that returns acknowledges its job. One that raises an error fails it.
+        """
+        with ThreadPoolExecutor(options.get("concurrency", 1), "tidegate-work") as threads:
+            self._run(self._client.work(queue, lambda job: self._loop.run_in_executor(threads, handler, job), **options))
+
+    @contextlib.contextmanager
+    def transaction(self) -> Iterator[Transaction]:
+        """Commits what the block adds, unless that raises an error."""
+        transaction = Transaction()
+        try:
+            yield transaction
+            self._run(self._client._commit(transaction))
+        except BaseException:
+            abandon(transaction)
+            raise
+
+    def close(self) -> None:
+        """Leaves the groups, and waits until all records are written."""
+        if self._is_closed or self._process != os.getpid():
+            return
+        atexit.unregister(self.close)
+        try:
+            self._run(self._client.close())
+        finally:
+            self._is_closed = True
+            asyncio.run_coroutine_threadsafe(end_other_tasks(), self._loop).result()
+            self._loop.call_soon_threadsafe(self._loop.stop)
+            self._thread.join()
+            self._loop.close()
+
+    def _check(self) -> None:
+        if self._is_closed:
+            raise TidegateError("closed", "the client is closed")
+        if self._process != os.getpid():
+            raise TidegateError("closed", "the client belongs to the parent process; create one after the fork")
+
+    def _end(self, reader: Member | Follower) -> None:
+        if not self._is_closed:
+            self._run(self._client._end(reader))
+
+    def _run(self, work: Coroutine[Any, Any, T]) -> T:
+        """Waits for work on the loop. Ctrl-C cancels it, and waits for its end."""
+        try:
+            self._check()
+        except TidegateError:
+            work.close()
+            raise
+        has_ended = threading.Event()
+        tasks: list[asyncio.Task[T]] = []
+
+        def start() -> None:
+            tasks.append(self._loop.create_task(work))
+            tasks[0].add_done_callback(lambda _: has_ended.set())
+
+        self._loop.call_soon_threadsafe(start)
+        try:
+            has_ended.wait()
+        except BaseException:
+            self._loop.call_soon_threadsafe(lambda: tasks[0].cancel())
+            has_ended.wait()
+            raise
+        if tasks[0].cancelled():
+            raise TidegateError("closed", "the client is closed")
+        return tasks[0].result()
+
+
+async def end_other_tasks() -> None:
+    others = asyncio.all_tasks() - {asyncio.current_task()}
+    for task in others:
+        task.cancel()
+    await asyncio.gather(*others, return_exceptions=True)
+    await asyncio.get_running_loop().shutdown_asyncgens()

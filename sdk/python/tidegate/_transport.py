@@ -1,0 +1,255 @@
+"""Sends calls: to one server after the other, with a token, and again while that is safe."""
+
+import asyncio
+import inspect
+import json
+import logging
+import random
+import ssl
+import time
+import uuid
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple, TypeVar
+from urllib.parse import quote
+
+import httpx
+
+from ._errors import TidegateError
+
+log = logging.getLogger("tidegate")
+T = TypeVar("T")
+TokenSource = str | Callable[[], str] | Callable[[], Awaitable[str]]
+
+# A node remembers an Idempotency-Key for twice as long.
+TIMEOUT_MAX = 300.0
+# The time that a server has to answer, after the wait that the request asks for.
+ANSWER_SECONDS = 35.0
+CONNECT_SECONDS = 5.0
+# The address may later belong to a new cluster, which would never reach an old metadata version.
+VERSION_SECONDS = 10.0
+
+encode_json = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, allow_nan=False).encode
+
+
+class Operation(NamedTuple):
+    method: str
+    path: str
+    # `key`: repeated with an Idempotency-Key. `always`: repeated as it is. `never`: only if it has had no effect.
+    retry: str
+    returns_json: bool
+    body_type: str | None
+
+
+@dataclass
+class Call:
+    operation: Operation
+    path: Mapping[str, object] = field(default_factory=dict)
+    query: Mapping[str, Any] = field(default_factory=dict)
+    header: Mapping[str, object] = field(default_factory=dict)
+    # JSON, or bytes that are sent as they are.
+    body: Any = None
+
+    def wait(self) -> float:
+        """The seconds for which it asks the node to wait."""
+        fields = self.body if isinstance(self.body, dict) else self.query
+        return float(fields.get("max_wait_ms") or 0) / 1000
+
+
+def backoff(failures: int) -> float:
+    return min(2.0, 0.02 * 2.0 ** min(failures, 10)) * random.uniform(0.5, 1)
+
+
+async def persist(attempt: Callable[[], Awaitable[T]]) -> T:
+    """Repeats a call of a reader for as long as its errors are temporary."""
+    while True:
+        try:
+            return await attempt()
+        except TidegateError as error:
+            if not error.retryable:
+                raise
+            log.warning("%s; trying again", error)
+            await asyncio.sleep(backoff(10))
+
+
+def parse_servers(servers: str | Sequence[str]) -> list[str]:
+    addresses = [address.strip() for address in (servers.split(",") if isinstance(servers, str) else servers)]
+    urls = [address if "://" in address else f"http://{address}" for address in addresses]
+    try:
+        are_valid = [url.scheme in ("http", "https") and url.host and not url.userinfo for url in map(httpx.URL, urls)]
+    except httpx.InvalidURL:
+        are_valid = []
+    if not are_valid or not all(are_valid):
+        raise ValueError("a server is an address without a password, such as http://127.0.0.1:8080")
+    return [url.rstrip("/") for url in urls]
+
+
+class Transport:
+    def __init__(
+        self, servers: str | Sequence[str], token: TokenSource | None, timeout: float, verify: ssl.SSLContext | bool
+    ) -> None:
+        if not 0 < timeout <= TIMEOUT_MAX:
+            raise ValueError(f"the timeout is more than 0 and at most {TIMEOUT_MAX:.0f} seconds")
+        self.timeout = timeout
+        self._servers = parse_servers(servers)
+        self._current = 0
+
+        self._source = token
+        self._token = token if isinstance(token, str) else None
+        self._renewing = asyncio.Lock()
+        self._version = 0
+        self._version_until = 0.0
+
+        is_local = all(httpx.URL(url).host in ("localhost", "127.0.0.1", "::1") for url in self._servers)
+        self._http = httpx.AsyncClient(
+            headers={"user-agent": "tidegate-python", "accept-encoding": "identity"},
+            limits=httpx.Limits(max_connections=None),
+            timeout=httpx.Timeout(None, connect=CONNECT_SECONDS),
+            trust_env=not is_local,
+            verify=verify,
+        )
+
+    async def close(self) -> None:
+        await self._http.aclose()
+
+    async def send(self, call: Call) -> Any:
+        """Returns the body of the answer. Raises the last error if no attempt succeeds in time."""
+        return await self._repeat(call, is_stream=False)
+
+    async def stream(self, call: Call) -> httpx.Response:
+        """Returns an answer whose body is not read yet."""
+        response: httpx.Response = await self._repeat(call, is_stream=True)
+        return response
+
+    def change_server(self) -> None:
+        self._current = (self._current + 1) % len(self._servers)
+
+    async def _repeat(self, call: Call, is_stream: bool) -> Any:
+        headers = {name: str(value) for name, value in call.header.items() if value is not None}
+        if call.operation.retry == "key" and "Producer-Id" not in headers:
+            headers.setdefault("Idempotency-Key", uuid.uuid4().hex)
+        if call.operation.body_type:
+            headers["content-type"] = call.operation.body_type
+        body = call.body if call.body is None or isinstance(call.body, bytes) else encode_json(call.body).encode()
+
+        # The monotonic clock stands still while a computer sleeps, but the node forgets the key.
+        seconds = self.timeout + call.wait()
+        end = time.monotonic() + seconds
+        wall_end = time.time() + TIMEOUT_MAX + call.wait()
+        is_unclear = False
+        failures = 0
+        while True:
+            try:
+                return await self._attempt(call, headers, body, is_stream, end)
+            except TidegateError as error:
+                if is_unclear and call.operation.method == "DELETE" and error.problem.get("status") == 404:
+                    return None
+                is_unclear |= error.may_have_effect
+                error.may_have_effect = is_unclear
+
+                asked = error.problem.get("retry_after_ms", 0) / 1000 if error.code == "quota-exceeded" else 0
+                pause = max(backoff(failures), asked)
+                is_safe = call.operation.retry != "never" or not is_unclear
+                if not (error.retryable and is_safe) or time.monotonic() + pause >= end:
+                    raise
+                log.info("%s; trying again", error)
+
+                failures += 1
+                await asyncio.sleep(pause)
+                if time.time() > wall_end:
+                    raise
+
+    async def _attempt(self, call: Call, headers: dict[str, str], body: bytes | None, is_stream: bool, end: float) -> Any:
+        is_new_token = self._token is None
+        token = await self._current_token(end)
+        place = self._current
+        request = self._request(self._servers[place], call, headers, body, token)
+        try:
+            response = await self._exchange(request, is_stream, min(end - time.monotonic(), ANSWER_SECONDS + call.wait()))
+            return self._read(call, response, is_stream)
+        except TidegateError as error:
+            if error.problem.get("status", 503) >= 500 and place == self._current:
+                self.change_server()
+            if error.problem.get("status") == 401 and callable(self._source):
+                self._token = None if self._token == token else self._token
+                error.retryable = not is_new_token or error.problem.get("reason") == "expired"
+            raise
+
+    async def _current_token(self, end: float) -> str | None:
+        source = self._source
+        if self._token is not None or not callable(source):
+            return self._token
+        try:
+            async with asyncio.timeout(end - time.monotonic()), self._renewing:
+                if self._token is None:
+                    token = source() if inspect.iscoroutinefunction(source) else await asyncio.to_thread(source)
+                    token = await token if inspect.isawaitable(token) else token
+                    if not isinstance(token, str) or not token.isascii() or not token.isprintable():
+                        raise TypeError("its result is not a token")
+                    self._token = token
+                return self._token
+        except Exception as error:
+            raise TidegateError("token-failed", f"the function `token` has failed: {error!r}", retryable=True) from error
+
+    def _request(
+        self, server: str, call: Call, headers: dict[str, str], body: bytes | None, token: str | None
+    ) -> httpx.Request:
+        if self._http.is_closed:
+            raise TidegateError("closed", "the client is closed")
+        names = {name: quote(str(value), safe="") for name, value in call.path.items()}
+        if invalid := {"", ".", ".."} & set(names.values()):
+            raise ValueError(f"{invalid.pop()!r} is not a valid name")
+
+        headers = dict(headers)
+        if token:
+            headers["authorization"] = f"Bearer {token}"
+        if time.monotonic() < self._version_until:
+            headers["metadata-version"] = str(self._version)
+
+        url = server + call.operation.path.format(**names)
+        query = {name: value for name, value in call.query.items() if value is not None}
+        return self._http.build_request(call.operation.method, url, params=query, headers=headers, content=body)
+
+    async def _exchange(self, request: httpx.Request, is_stream: bool, seconds: float) -> httpx.Response:
+        server = request.url.netloc.decode()
+        try:
+            async with asyncio.timeout(seconds):
+                response = await self._http.send(request, stream=is_stream)
+                if not response.is_success:
+                    await response.aread()
+                return response
+        except TimeoutError as error:
+            detail = f"{server} has not answered in time"
+            raise TidegateError("timeout", detail, retryable=True, may_have_effect=True) from error
+        except httpx.HTTPError as error:
+            was_sent = not isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
+            detail = f"{server}: {error or type(error).__name__}"
+            retryable = "CERTIFICATE_VERIFY_FAILED" not in detail
+            raise TidegateError("unreachable", detail, retryable=retryable, may_have_effect=was_sent) from error
+
+    def _read(self, call: Call, response: httpx.Response, is_stream: bool) -> Any:
+        # The next node waits for this version, so it knows what this one has created.
+        version = response.headers.get("metadata-version", "")
+        if version.isdecimal() and (int(version) > self._version or time.monotonic() >= self._version_until):
+            self._version = int(version)
+            self._version_until = time.monotonic() + VERSION_SECONDS
+
+        status = response.status_code
+        content_type = response.headers.get("content-type", "no content")
+        try:
+            if response.is_success and is_stream:
+                return response
+            if status == 204:
+                return None
+            if response.is_success and not call.operation.returns_json:
+                return response.content
+            if response.is_success:
+                return json.loads(response.content)
+            if content_type.startswith("application/problem+json"):
+                raise TidegateError.of_problem(json.loads(response.content))
+        except (ValueError, KeyError, TypeError):
+            pass
+
+        detail = f"{response.url.netloc.decode()} has answered {status} with {content_type}; is a proxy in between?"
+        retryable = status >= 500 or status in (408, 429)
+        raise TidegateError("bad-answer", detail, retryable=retryable, may_have_effect=not 400 <= status < 500)

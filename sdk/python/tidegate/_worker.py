@@ -1,0 +1,131 @@
+"""The worker of a queue. It keeps the lease of each job while its handler runs."""
+
+import asyncio
+import os
+import socket
+import time
+import uuid
+from collections.abc import Awaitable, Callable
+from typing import TypedDict
+
+from ._errors import Reject, RetryAfter, TidegateError
+from ._producer import Producer
+from ._records import Job, fields_of
+from ._transport import log, persist
+from .api import AsyncApi
+from .types import ReceiveRecords, SettleRecords
+
+RECEIVE_SECONDS = 20.0
+
+
+class WorkOptions(TypedDict, total=False):
+    # The number of handlers that run at a time. The default is 1.
+    concurrency: int
+    # The length of leases, in place of the queue's.
+    lease_ms: int
+    # The work ends when no handler has run for so many seconds.
+    idle_timeout: float
+
+
+class Worker:
+    def __init__(
+        self,
+        api: AsyncApi,
+        producer: Producer,
+        queue: str,
+        handler: Callable[[Job], Awaitable[object]],
+        options: WorkOptions,
+    ) -> None:
+        if unknown := options.keys() - WorkOptions.__annotations__.keys():
+            raise TypeError(f"a worker has no option {', '.join(unknown)}")
+        if options.get("concurrency", 1) < 1:
+            raise ValueError("the concurrency is at least 1")
+        self._api = api
+        self._producer = producer
+        self._queue = queue
+        self._handler = handler
+        self._options = options
+        self._running: set[asyncio.Task[None]] = set()
+        self._idle_since = time.monotonic()
+        self._failure: TidegateError | None = None
+
+    async def run(self) -> None:
+        """When it is cancelled, the running handlers finish first."""
+        # A wrong address or name is an error at the start. Later, the worker waits for the cluster.
+        await self._api.get_queue(self._queue)
+        self._idle_since = time.monotonic()
+        try:
+            while not self._failure and await self._step():
+                pass
+        finally:
+            if self._running:
+                await asyncio.wait(self._running)
+        if self._failure:
+            raise self._failure
+
+    async def _step(self) -> bool:
+        """Returns whether to go on."""
+        room = self._options.get("concurrency", 1) - len(self._running)
+        if room == 0:
+            await asyncio.wait(self._running, return_when=asyncio.FIRST_COMPLETED)
+            return True
+
+        idle_timeout = self._options.get("idle_timeout", float("inf"))
+        left = idle_timeout if self._running else self._idle_since + idle_timeout - time.monotonic()
+        request: ReceiveRecords = {"max_records": room, "worker": f"{socket.gethostname()}/{os.getpid()}"}
+        request["max_wait_ms"] = round(1000 * min(RECEIVE_SECONDS, max(left, 0.1 if self._running else 0)))
+        if "lease_ms" in self._options:
+            request["lease_ms"] = self._options["lease_ms"]
+
+        key = uuid.uuid4().hex
+        received = await persist(lambda: self._api.receive_records(self._queue, request, idempotency_key=key))
+        for given in received["records"]:
+            fields = fields_of(given["topic"], given)
+            job = Job(*fields, queue=self._queue, id=given["id"], delivery=given["delivery"], receipt=given["receipt"])
+            task = asyncio.create_task(self._handle(job, received["lease_ms"] / 1000))
+            self._running.add(task)
+            task.add_done_callback(self._running.discard)
+        return bool(self._running) or time.monotonic() < self._idle_since + idle_timeout
+
+    async def _handle(self, job: Job, lease_seconds: float) -> None:
+        keeping = asyncio.create_task(self._keep_lease(job, lease_seconds))
+        raised_before = self._producer.last_raised
+        try:
+            verdict = await self._judge(job)
+            # The results of a job are written before it is acknowledged. A failed one may be that of any running job.
+            await self._producer.confirm(raised_before)
+            keeping.cancel()
+            await persist(lambda: self._api.settle_records(self._queue, verdict))
+        except TidegateError as error:
+            self._failure = self._failure or error
+        finally:
+            keeping.cancel()
+            self._idle_since = time.monotonic()
+
+    async def _judge(self, job: Job) -> SettleRecords:
+        try:
+            await self._handler(job)
+            return {"ack": [job.receipt]}
+        except Reject as error:
+            return {"reject": [{"receipt": job.receipt, "error": reason_of(error)}]}
+        except RetryAfter as error:
+            return {"nack": [{"receipt": job.receipt, "error": reason_of(error), "delay_ms": round(error.seconds * 1000)}]}
+        except Exception as error:
+            log.exception("job %s has failed in delivery %d", job.id, job.delivery)
+            return {"nack": [{"receipt": job.receipt, "error": reason_of(error)}]}
+
+    async def _keep_lease(self, job: Job, lease_seconds: float) -> None:
+        while True:
+            await asyncio.sleep(lease_seconds / 3)
+            try:
+                settled = await self._api.settle_records(self._queue, {"extend": [{"receipt": job.receipt}]})
+            except TidegateError as error:
+                log.warning("the lease of job %s is not extended: %s", job.id, error)
+                continue
+            if settled["results"][0]["outcome"] in ("lease-over", "lease-lost"):
+                log.warning("the lease of job %s has ended, so it may be delivered again", job.id)
+                return
+
+
+def reason_of(error: Exception) -> str:
+    return (str(error) or type(error).__name__)[:128].encode(errors="replace").decode()

@@ -1,0 +1,177 @@
+// The cases of the client over HTTP, and of tokens with rules for records.
+
+import { LiveClient, type Options, Tidegate } from '../src/index.js';
+import { type Cases, equal, fails, type Fixture, next, range, values } from './tools.js';
+
+async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
+  const list = [];
+  for await (const item of items) list.push(item);
+  return list;
+}
+
+const client = ({ setup }: Fixture, options?: Options) => new Tidegate(setup.url, options);
+const stored = async (tg: Tidegate, topic: string) => values(await all(tg.follow(topic, { start: 'earliest', idleTimeoutMs: 0 })));
+
+/** A client whose topic has the numbers below `count` in one partition. */
+async function filled(fixture: Fixture, count: number) {
+  const { topic } = fixture;
+  const tg = client(fixture);
+  for (const number of range(0, count)) tg.produce(topic, number, { partition: 0 });
+  await tg.flush();
+  return { tg, topic, options: { group: topic, idleTimeoutMs: 0 } };
+}
+
+export const overHttp: Cases = {
+  async 'http: values come back'(fixture) {
+    const { tg, topic, options } = await filled(fixture, 0);
+    const sent = [{ text: 'a\u2028b' }, 'text', new Uint8Array([0, 255]), null, 'x'.repeat(900_000)];
+    const headers = { a: 'b', c: new Uint8Array([254]), d: null };
+    const results = await Promise.all(sent.map((value) => tg.produce(topic, value, { key: new Uint8Array([255]), headers })));
+    equal(results.map((result) => result.offset), range(0, 5));
+    equal(await stored(tg, topic), sent);
+    const [first] = await all(tg.consume(topic, options));
+    equal([first?.key, first?.headers], [new Uint8Array([255]), headers]);
+  },
+
+  async 'http: a bad record fails alone, and its error is thrown once'(fixture) {
+    const { tg, topic } = await filled(fixture, 0);
+    for (const number of range(0, 5)) tg.produce(topic, number, { partition: number === 2 ? 7 : 0 });
+    await fails(tg.flush(), 'partition-not-found');
+    await fails(Promise.resolve(tg.produce('missing', 1)), 'topic-not-found');
+    await tg.close();
+    equal(await stored(tg, topic), [0, 1, 3, 4]);
+  },
+
+  async 'http: only handled records are committed'(fixture) {
+    const { tg, topic, options } = await filled(fixture, 5);
+    for await (const record of tg.consume(topic, options)) if (record.value === 2) break;
+    equal(values(await all(tg.consume(topic, options))), [2, 3, 4]);
+    const { lag_records, members } = await tg.api.getGroup({ path: { group: topic } });
+    equal([lag_records, members], [0, []]);
+  },
+
+  async 'http: a record is not committed without its result'(fixture) {
+    const { tg, topic, options } = await filled(fixture, 3);
+    const copy = async () => {
+      for await (const record of tg.consume(topic, options)) {
+        if (record.value === 0) tg.produce('missing', 1);
+        else await tg.flush();
+      }
+    };
+    await fails(copy(), 'topic-not-found');
+    equal(values(await all(tg.consume(topic, options))), [0, 1, 2]);
+  },
+
+  async 'http: a failed transaction gets its batch again'(fixture) {
+    const { tg, topic, options } = await filled(fixture, 2);
+    const targets = ['missing', topic];
+    for await (const batch of tg.batches(topic, { ...options, filter: 'value < 2' })) {
+      const committed = tg.transaction((transaction) => {
+        transaction.consume(batch);
+        transaction.produce(targets.shift()!, 9, { partition: 0 });
+      });
+      await committed.catch((error) => equal(error.code, 'topic-not-found'));
+    }
+    equal(await stored(tg, topic), [0, 1, 9]);
+  },
+
+  async 'http: a signal ends a loop that waits'(fixture) {
+    const { tg, topic } = await filled(fixture, 1);
+    equal((await all(tg.consume(topic, { group: topic, signal: AbortSignal.timeout(1_000) }))).length <= 1, true);
+    equal(await all(tg.follow(topic, { signal: AbortSignal.timeout(200) })), []);
+    equal((await tg.api.getGroup({ path: { group: topic } })).members, []);
+  },
+
+  async 'http: a job is not acknowledged without its result'(fixture) {
+    const { tg, topic } = await filled(fixture, 1);
+    const path = { queue: topic };
+    await tg.api.ensureQueue({ path, body: { topics: [topic] } });
+    await fails(tg.work(topic, () => void tg.produce('missing', 1)).done, 'topic-not-found');
+    equal((await tg.api.getQueue({ path })).status?.leased, 1);
+  },
+
+  async 'http: both clients go on to the next server'(fixture) {
+    const { topic, setup } = fixture;
+    const servers = `http://127.0.0.1:2,${setup.url}`;
+    await new Tidegate(servers).produce(topic, 1);
+    const live = new LiveClient(servers);
+    await live.produce(topic, [{ value: 2 }]);
+    await live.close();
+  },
+
+  async 'http: the node serves the client as one module'({ topic, setup }) {
+    const code = await (await fetch(`${setup.url}/tidegate.js`)).arrayBuffer();
+    const packed = await new Response(new Blob([code]).stream().pipeThrough(new CompressionStream('gzip'))).arrayBuffer();
+    equal(Math.max(packed.byteLength, 15_000), 15_000);
+    const inline = `data:text/javascript,${encodeURIComponent(new TextDecoder().decode(code))}`;
+    const served = await import('document' in globalThis ? `${setup.url}/tidegate.js` : inline);
+    equal((await new served.Tidegate(setup.url).produce(topic, 1)).offset, 0);
+  },
+};
+
+/** The token of a chat's page. It writes under one name, and reads what is sent to that name. */
+async function pageOf(fixture: Fixture, name: string) {
+  const filter = `headers.to == '${name}'`;
+  const names = [{ prefix: fixture.topic }];
+  const scope = { actions: ['read', 'write'], topics: names, groups: names, writes: { key: name, headers: { author: name } }, filter };
+  const { token } = await fixture.http('POST', 'security/tokens', { scope });
+  return { token, filter, tg: client(fixture, { token }), live: fixture.connect({ token }).client };
+}
+
+export const rules: Cases = {
+  async 'rules: a page cannot forge a name'(fixture) {
+    const { topic } = fixture;
+    const { tg, live } = await pageOf(fixture, 'eve');
+    for (const forged of [{ key: 'ann' }, { headers: { author: 'ann' } }]) {
+      await fails(Promise.resolve(tg.produce(topic, 1, forged)), 'forbidden');
+      await fails(tg.transaction((transaction) => transaction.produce(topic, 1, forged)), 'forbidden');
+    }
+    const records = [{ value: 1, headers: [{ name: 'author', value: 'ann' }] }];
+    await fails(live.produce(topic, records), 'forbidden');
+    await fails(live.execute({ produce: [{ topic, records }] }), 'forbidden');
+    await fails(tg.api.produceBatches({ path: { topic, partition: 0 }, body: new Uint8Array(61) }), 'forbidden');
+
+    await tg.produce(topic, 'hello', { headers: { to: 'eve' } });
+    const [only, ...others] = await all(tg.follow(topic, { start: 'earliest', idleTimeoutMs: 0 }));
+    equal([only?.offset, only?.key, only?.headers, others], [0, 'eve', { to: 'eve', author: 'eve' }, []]);
+  },
+
+  async 'rules: a page reads only its own records'(fixture) {
+    const { topic, setup } = fixture;
+    const ann = await pageOf(fixture, 'ann');
+    const { tg, live, token, filter } = await pageOf(fixture, 'eve');
+    for (const to of ['ben', 'eve']) await ann.tg.produce(topic, `for ${to}`, { partition: 0, headers: { to } });
+    await fixture.http('PUT', `queues/${topic}-all`, { topics: [topic] });
+    await fixture.http('PUT', `queues/${topic}-eve`, { topics: [topic], filter });
+
+    const path = { topic, partition: 0 };
+    const events = await fetch(`${setup.url}/v1/topics/${topic}/stream?at=earliest&follow=false`, { headers: { authorization: `Bearer ${token}` } });
+    const answers = {
+      socket: await next(await live.subscribe(topic, { from: { at: 'earliest' } }), 'records'),
+      events: await events.text(),
+      fetch: await tg.api.fetchRecords({ path }),
+      search: await tg.api.searchTopic({ path, body: { contains: 'for' } }),
+      export: new TextDecoder().decode(await tg.api.exportNdjson({ path })),
+      group: values(await all(tg.consume(topic, { group: topic, idleTimeoutMs: 0 }))),
+      queue: await tg.api.receiveRecords({ path: { queue: `${topic}-eve` }, body: { max_records: 9 } }),
+    };
+    for (const [way, answer] of Object.entries(answers)) equal([way, JSON.stringify(answer).match(/for \w+/g)], [way, ['for eve']]);
+
+    await fails(tg.api.fetchValue({ path: { ...path, offset: 0 } }), 'record-not-found');
+    await fails(tg.api.fetchBatches({ path }), 'forbidden');
+    await fails(tg.work(`${topic}-all`, () => {}).done, 'forbidden');
+    await fails(tg.api.executeTransaction({ body: { queue: { name: `${topic}-all`, ack: ['any'] } } }), 'forbidden');
+  },
+
+  async 'token: the socket opens after a slow function has answered'({ topic, connect, setup }) {
+    let sockets = -1;
+    const token = async () => {
+      await new Promise((resolve) => setTimeout(resolve, 50));
+      sockets = tap.sockets.length;
+      return setup.key!;
+    };
+    const tap = connect({ token });
+    await tap.client.subscribe(topic);
+    equal(sockets, 0);
+  },
+};

@@ -1,0 +1,204 @@
+// A member of a consumer group. Each poll commits the batch before it; heartbeats keep the member meanwhile.
+
+import type { Api } from './api.js';
+import { hasCode, type TidegateError } from './errors.js';
+import type { Settings } from './options.js';
+import type { Producer } from './producer.js';
+import { decode, type MissingRecords, parsing, type TopicRecord, warnOfGap } from './records.js';
+import { randomId, report, retry, sleep } from './retry.js';
+import type { JoinGroup, PollResponse } from './types.js';
+
+const POLL_MS = 20_000;
+/** The time for leaving. After it the group waits for the session timeout. */
+const LEAVE_MS = 10_000;
+const RECORDS_MAX = 5_000;
+/** A batch grows while the program handles it faster than this, and shrinks otherwise. */
+const BATCH_MS = 1_000;
+const LOST_CODES = ['unknown-member', 'fenced-member-epoch'];
+
+export type GroupOptions = Pick<JoinGroup, 'session_timeout_ms' | 'max_poll_interval_ms'> & {
+  group: string;
+  /** Where a new group begins. The default is `earliest`. */
+  start?: 'earliest' | 'latest';
+  /** A CEL expression. The group passes the records for which it is not true. */
+  filter?: string;
+  max_records?: number;
+  /** The loop ends after this time without a record. */
+  idleTimeoutMs?: number;
+  /** The loop ends when it aborts. */
+  signal?: AbortSignal;
+  /** It is told of missing records. The default is `console.warn`. */
+  onGap?: (gap: MissingRecords) => void;
+};
+
+/** The records of one poll. A transaction can commit them together with their results. */
+export type Batch<Value = any> = {
+  records: TopicRecord<Value>[];
+  progress: { id: string; member_id: string; from_cursor: string; cursor: string };
+  /** The program is done with so many records. */
+  handled: number;
+  /** Other members may have its partitions now, so it is not committed. */
+  isLost: boolean;
+};
+
+/** A batch that the program has. */
+type Held = { batch: Batch; since: number; heartbeats: AbortController; confirm: () => Promise<void> };
+
+export class GroupMember {
+  private readonly stop = new AbortController();
+  private id?: string;
+  private cursor = '';
+  private hasJoined = false;
+  private hasPartitions = false;
+  private heartbeatMs = 0;
+  private records = 10;
+  private held?: Held;
+  private closing?: Promise<void>;
+
+  constructor(
+    private readonly settings: Settings,
+    private readonly api: Api,
+    private readonly producer: Producer,
+    private readonly topics: string[],
+    private readonly options: GroupOptions,
+  ) {}
+
+  /** Ends a poll that waits. The records that the program has stay with it. */
+  interrupt(): void {
+    this.stop.abort();
+  }
+
+  /** Commits the last batch. Returns `undefined` when the idle time is over, or after an interruption. */
+  async next(): Promise<Batch | undefined> {
+    const { signal } = this.stop;
+    if (this.held && !this.closing) await this.finish(this.held);
+    try {
+      return await this.receive();
+    } catch (error) {
+      if (!signal.aborted) throw error;
+    }
+  }
+
+  /** Commits the records that were handled, and leaves. A failure to do so goes only to `onRetry`. */
+  close(): Promise<void> {
+    this.interrupt();
+    return (this.closing ??= this.commitAndLeave());
+  }
+
+  private async receive(): Promise<Batch | undefined> {
+    const { group, idleTimeoutMs = Infinity, onGap = warnOfGap } = this.options;
+    const { signal } = this.stop;
+    let idleUntil = Date.now() + idleTimeoutMs;
+    while (!signal.aborted) {
+      const poll = () => this.poll(Math.round(Math.min(POLL_MS, Math.max(0, idleUntil - Date.now()))));
+      const polled = await (this.hasJoined ? retry(this.settings, signal, poll) : poll());
+      if (!polled || signal.aborted) continue;
+      polled.skipped.forEach((gap) => onGap(gap));
+
+      if (polled.records.length > 0) {
+        const progress = { id: group, member_id: this.id!, from_cursor: this.cursor, cursor: polled.cursor };
+        const batch = { records: polled.records.map((json) => decode(json.topic!, json)), progress, handled: 0, isLost: false };
+        this.held = { batch, since: Date.now(), heartbeats: new AbortController(), confirm: this.producer.watch() };
+        void this.keepAlive(this.held);
+        return batch;
+      }
+
+      this.cursor = polled.cursor;
+      const hasPartitions = polled.assignment.length > 0;
+      if (polled.scanned_records || hasPartitions !== this.hasPartitions) idleUntil = Date.now() + idleTimeoutMs;
+      else if (Date.now() >= idleUntil) return;
+      this.hasPartitions = hasPartitions;
+    }
+  }
+
+  private async finish({ batch, since, heartbeats, confirm }: Held): Promise<void> {
+    // The results of a record are written before the record is committed.
+    await confirm().catch((error) => {
+      batch.isLost = true;
+      throw error;
+    });
+    heartbeats.abort();
+    this.held = undefined;
+    this.cursor = batch.progress.cursor;
+    if (batch.isLost) await this.leave();
+
+    this.records = Date.now() - since < BATCH_MS ? Math.min(RECORDS_MAX, 4 * this.records) : Math.ceil(this.records / 2);
+  }
+
+  /** Returns `undefined` if the member has to join again. */
+  private async poll(max_wait_ms: number): Promise<PollResponse | undefined> {
+    const { group, filter, max_records = this.records } = this.options;
+    const path = { group, member: this.id ?? (await this.join()) };
+    const body = { cursor: this.cursor, filter, max_records, max_wait_ms };
+    try {
+      return await this.api.pollGroup({ path, body, signal: this.stop.signal, parse: parsing(this.settings) });
+    } catch (error) {
+      if (!hasCode(error, ...LOST_CODES)) throw error;
+      report(this.settings, error);
+      await this.leave();
+    }
+  }
+
+  private async join(): Promise<string> {
+    const { api, topics } = this;
+    const { signal } = this.stop;
+    // A group would wait for a missing topic, whose name is probably wrong.
+    if (!this.hasJoined) await Promise.all(topics.map((topic) => api.getTopic({ path: { topic }, signal })));
+
+    const { group, start = 'earliest', session_timeout_ms, max_poll_interval_ms } = this.options;
+    const member = randomId();
+    const client_id = this.settings.name ?? 'typescript';
+    const body = { topics, offset_reset: start, join_id: member, client_id, session_timeout_ms, max_poll_interval_ms };
+    const joined = await api.joinGroup({ path: { group, member }, body, signal });
+
+    this.cursor = joined.cursor;
+    this.hasJoined = true;
+    this.hasPartitions = joined.assignment.length > 0;
+    this.heartbeatMs = joined.session_timeout_ms / 4;
+    return (this.id = member);
+  }
+
+  private async keepAlive({ batch, heartbeats: { signal } }: Held): Promise<void> {
+    const { id: group, member_id: member, cursor } = batch.progress;
+    while (!signal.aborted) {
+      try {
+        await sleep(this.heartbeatMs, signal);
+        await this.api.heartbeat({ path: { group, member }, body: { cursor }, signal });
+      } catch (error) {
+        if (!signal.aborted) report(this.settings, error as TidegateError);
+        if (hasCode(error, ...LOST_CODES)) return void (batch.isLost = true);
+      }
+    }
+  }
+
+  private async leave(cursor?: string): Promise<void> {
+    const member = this.id;
+    this.id = undefined;
+    if (!member) return;
+    const path = { group: this.options.group, member };
+    await this.tryBriefly((signal) => this.api.leaveGroup({ path, query: { cursor }, signal }));
+  }
+
+  private async commitAndLeave(): Promise<void> {
+    const { held } = this;
+    let cursor = held ? undefined : this.cursor;
+    try {
+      if (!held || held.batch.handled === 0 || held.batch.isLost) return;
+      const { records, handled, progress } = held.batch;
+      await held.confirm();
+      if (handled === records.length) return void (cursor = progress.cursor);
+
+      const next = records.slice(0, handled).map(({ topic, partition, offset }) => ({ topic, partition, next_offset: offset + 1 }));
+      const offsets = [...new Map(next.map((at) => [`${at.topic} ${at.partition}`, at])).values()];
+      const path = { group: progress.id, member: progress.member_id };
+      await this.tryBriefly((signal) => this.api.commitMemberOffsets({ path, body: { cursor: progress.cursor, offsets }, signal }));
+    } finally {
+      held?.heartbeats.abort();
+      await this.leave(cursor);
+    }
+  }
+
+  private async tryBriefly(call: (signal: AbortSignal) => Promise<unknown>): Promise<void> {
+    await call(AbortSignal.timeout(LEAVE_MS)).catch((error) => report(this.settings, error));
+  }
+}

@@ -1,0 +1,34 @@
+// The calls of a queue on the socket.
+
+import { parsing } from '../records.js';
+import { retry } from '../retry.js';
+import { apiOf } from '../transport.js';
+import type { Queue } from '../worker.js';
+import type { Connection } from './connection.js';
+import type { Jobs, QueuedRecord, ReceiveFields, Settled } from './frames.js';
+
+/** A record under a lease. `id` is the same in each of its deliveries. */
+export type LiveJob = QueuedRecord & { receipt: string; delivery: number };
+
+export function socketQueue(connection: Connection, queue: string, fields: ReceiveFields): Queue<LiveJob> {
+  const { settings } = connection;
+  return {
+    async receive(max_records, key, stopping, signal) {
+      const frame = { ...fields, op: 'receive', queue, max_records, idempotency_key: key } as const;
+      const jobs = (await retry(settings, stopping, () => connection.request(frame))) as Jobs;
+      const lease = { records: jobs.records as LiveJob[], lease_ms: jobs.lease_ms };
+      if (!settings.fetchOmitted || !jobs.records.some((record) => record.omitted)) return lease;
+
+      // The same key gets the same lease over HTTP, which has room for large records.
+      const body = { ...fields, max_records, max_wait_ms: 0 };
+      const request = { path: { queue }, headers: { 'Idempotency-Key': key }, body, signal, parse: parsing(settings) };
+      const { records } = await retry(settings, signal, () => apiOf(settings).receiveRecords(request));
+      return { ...lease, records: records as LiveJob[] };
+    },
+
+    async settle(verdicts, signal) {
+      const settled = await retry(settings, signal, () => connection.request({ ...verdicts, op: 'settle', queue }, signal));
+      return (settled as Settled).results[0]?.outcome;
+    },
+  };
+}

@@ -1,0 +1,146 @@
+// Collects records in batches, and writes each batch once.
+//
+// Each topic has one request under way, which keeps the order. Records that come meanwhile form the next batch.
+
+import type { Api } from './api.js';
+import { hasCode, isRetryable, TidegateError } from './errors.js';
+import type { ProduceResult } from './types.js';
+
+/** A topic takes batches of 1 MiB by default. */
+const BATCH_CHARACTERS = 900_000;
+const BATCH_RECORDS = 5_000;
+/** One record, or the size of a batch, can cause these. The other records are then sent without it. */
+const CODES_OF_RECORDS = ['record-rejected', 'record-too-large', 'body-too-large', 'partition-not-found', 'validation-failed'];
+
+type Outcome = ProduceResult | Error;
+
+/** A batch without an answer. */
+class Pending {
+  records: string[] = [];
+  size = 0;
+  /** The records whose outcome the program waits for. */
+  readonly awaited = new Set<number>();
+  finish!: (outcomes: Outcome[]) => void;
+  readonly outcomes = new Promise<Outcome[]>((resolve) => (this.finish = resolve));
+}
+
+/** The outcome of one record. Await it to get the partition and the offset, or the error. */
+export class Delivery implements PromiseLike<ProduceResult> {
+  constructor(private readonly batch: Pending, private readonly index: number, private readonly unseen: Set<Error>) {}
+
+  then<A = ProduceResult, B = never>(
+    onWritten?: ((result: ProduceResult) => A | PromiseLike<A>) | null,
+    onFailed?: ((error: any) => B | PromiseLike<B>) | null,
+  ): Promise<A | B> {
+    this.batch.awaited.add(this.index);
+    const result = this.batch.outcomes.then((outcomes) => {
+      const outcome = outcomes[this.index]!;
+      if (!(outcome instanceof Error)) return outcome;
+      this.unseen.delete(outcome);
+      throw outcome;
+    });
+    return result.then(onWritten, onFailed);
+  }
+
+  catch<B>(onFailed: (error: any) => B | PromiseLike<B>): Promise<ProduceResult | B> {
+    return this.then(null, onFailed);
+  }
+}
+
+export class Producer {
+  /** The batches that are not sent yet. A topic is listed while they are being sent. */
+  private readonly waiting = new Map<string, Pending[]>();
+  private readonly pending = new Set<Pending>();
+  private size = 0;
+  /** The errors that no call has thrown yet. */
+  private readonly unseen = new Set<Error>();
+  /** The last of these that was thrown. The owner of its record may not know of it. */
+  private lastThrown?: Error;
+  private isClosed = false;
+
+  constructor(private readonly api: Api, private readonly sizeMax: number) {}
+
+  /** Throws the error of an earlier record instead, if nobody has seen it. */
+  add(topic: string, record: string): Delivery {
+    this.throwUnseen();
+    if (this.isClosed) throw new TidegateError('closed', 'the client is closed');
+    if (this.size >= this.sizeMax) throw new TidegateError('queue-full', 'await flush() before further records', true);
+
+    let waiting = this.waiting.get(topic);
+    if (!waiting) {
+      this.waiting.set(topic, (waiting = []));
+      queueMicrotask(() => void this.sendAll(topic));
+    }
+    let batch = waiting.at(-1);
+    if (!batch || batch.size + record.length > BATCH_CHARACTERS || batch.records.length === BATCH_RECORDS) {
+      waiting.push((batch = new Pending()));
+      this.pending.add(batch);
+    }
+
+    batch.size += record.length;
+    this.size += record.length;
+    return new Delivery(batch, batch.records.push(record) - 1, this.unseen);
+  }
+
+  async flush(): Promise<void> {
+    await Promise.all([...this.pending].map((batch) => batch.outcomes));
+    this.throwUnseen();
+  }
+
+  /** Returns a `flush` that also throws an error that any other call has thrown from now on. */
+  watch(): () => Promise<void> {
+    const before = this.lastThrown;
+    return async () => {
+      await this.flush();
+      if (this.lastThrown !== before) throw this.lastThrown;
+    };
+  }
+
+  close(): Promise<void> {
+    this.isClosed = true;
+    return this.flush();
+  }
+
+  private throwUnseen(): void {
+    if (this.unseen.size === 0) return;
+    [this.lastThrown] = this.unseen;
+    this.unseen.clear();
+    throw this.lastThrown;
+  }
+
+  private async sendAll(topic: string): Promise<void> {
+    let outage: Error | undefined;
+    for (let batch; (batch = this.waiting.get(topic)?.shift()); ) {
+      const outcomes: Outcome[] = outage ? batch.records.map(() => outage!) : await this.send(topic, batch.records);
+      // Each further batch would wait as long, and would leave a gap in the order if it were written.
+      const last = outcomes.at(-1);
+      if (isRetryable(last)) outage = last;
+
+      for (const [index, outcome] of outcomes.entries()) {
+        if (!(outcome instanceof Error) || batch.awaited.has(index) || this.unseen.has(outcome)) continue;
+        this.unseen.add(outcome);
+        // The program may make no further call.
+        console.error(`tidegate: records for ${topic} have failed: ${outcome.message}`);
+      }
+      this.size -= batch.size;
+      this.pending.delete(batch);
+      batch.records = [];
+      batch.finish(outcomes);
+    }
+    this.waiting.delete(topic);
+  }
+
+  private async send(topic: string, records: string[]): Promise<Outcome[]> {
+    try {
+      const { results } = await this.api.produceRecords({ path: { topic }, body: `{"records":[${records.join(',')}]}` });
+      if (results?.length === records.length) return results;
+      throw Object.assign(new TidegateError('bad-answer', 'the answer lacks results'), { mayHaveEffect: true });
+    } catch (error) {
+      if (records.length === 1 || !hasCode(error, ...CODES_OF_RECORDS)) return records.map(() => error as Error);
+    }
+
+    // A node that refuses a record writes none of its request, in any attempt.
+    const half = records.length >> 1;
+    return [...(await this.send(topic, records.slice(0, half))), ...(await this.send(topic, records.slice(half)))];
+  }
+}

@@ -1,0 +1,122 @@
+// Records as programs have them, and their JSON.
+
+import { OPERATIONS } from './api.js';
+import { hasCode } from './errors.js';
+import type { Settings } from './options.js';
+import { retry } from './retry.js';
+import { send } from './transport.js';
+import type { FetchedRecord, FetchResponse, ProduceRecord } from './types.js';
+
+type Content = string | Uint8Array;
+
+/** What a new record can have besides its value. The last four are for queues. */
+export type RecordOptions = {
+  key?: Content;
+  headers?: Record<string, Content | null>;
+} & Pick<ProduceRecord, 'partition' | 'timestamp' | 'delay_ms' | 'deliver_at' | 'ttl_ms' | 'priority'>;
+
+/** A record that was read. */
+export type TopicRecord<Value = any> = {
+  topic: string;
+  partition: number;
+  offset: number;
+  /** In ms since 1970-01-01 UTC. */
+  timestamp: number;
+  key: Content | undefined;
+  /** Parsed JSON, a string for a text, bytes for anything else, and `null` for a tombstone. */
+  value: Value;
+  /** Of a repeated header, the last one. */
+  headers: Record<string, Content | null>;
+  /** The record as the node has sent it. */
+  json: FetchedRecord;
+  /** Only from `follow`, for the last record of each group that has arrived together. */
+  cursor?: string;
+};
+
+/** A record under the lease of a queue. `id` is the same in each of its deliveries. */
+export type Job<Value = any> = TopicRecord<Value> & { queue: string; id: string; delivery: number; receipt: string };
+
+/** A reader goes on at another offset, for example because retention has deleted records. */
+export type MissingRecords = { topic: string; partition: number; from_offset: number; to_offset: number; reason: string };
+
+export const warnOfGap = (gap: MissingRecords) => console.warn('tidegate: records are missing', gap);
+
+function toBase64(bytes: Uint8Array): string {
+  let text = '';
+  for (let at = 0; at < bytes.length; at += 8_192) text += String.fromCharCode(...bytes.subarray(at, at + 8_192));
+  return btoa(text);
+}
+
+function fromBase64(base64: string): Uint8Array {
+  const text = atob(base64);
+  const bytes = new Uint8Array(text.length);
+  for (let at = 0; at < text.length; at++) bytes[at] = text.charCodeAt(at);
+  return bytes;
+}
+
+/** Throws a `TypeError` if the value is no JSON. */
+export function encode({ stringify }: Settings, value: unknown, options?: RecordOptions): string {
+  const { key, headers, ...rest } = options ?? {};
+  const record: ProduceRecord = rest;
+  if (key instanceof Uint8Array) record.key_base64 = toBase64(key);
+  else if (typeof key === 'string') record.key = key;
+  else if (key != null) throw new TypeError('a key is a string or bytes');
+
+  if (headers) {
+    record.headers = Object.entries(headers).map(([name, given]) =>
+      given instanceof Uint8Array ? { name, base64: toBase64(given) } : { name, value: given ?? undefined },
+    );
+  }
+
+  if (typeof value === 'string') record.text = value;
+  else if (value instanceof Uint8Array) record.base64 = toBase64(value);
+  else if (value === null) record.tombstone = true;
+  else if (['object', 'number', 'boolean', 'bigint'].includes(typeof value)) record.value = value;
+  else throw new TypeError(`a value cannot be ${typeof value}; null is a tombstone`);
+  return stringify(record) ?? '';
+}
+
+function content(given: { value?: unknown; text?: string; base64?: string }): any {
+  if ('value' in given) return given.value;
+  return given.base64 === undefined ? (given.text ?? null) : fromBase64(given.base64);
+}
+
+export function decode(topic: string, json: FetchedRecord): TopicRecord {
+  const { partition, offset, timestamp } = json;
+  const key = json.key_base64 === undefined ? json.key : fromBase64(json.key_base64);
+  const headers = json.headers ? Object.fromEntries(json.headers.map((header) => [header.name, content(header)])) : {};
+  return { topic, partition, offset, timestamp, key, value: content(json), headers, json };
+}
+
+/** Replaces the values of `records`, which were read from `text`. Throws what the program's parser throws. */
+export function parseValues({ parse }: Settings, records: { value?: unknown }[], text: string): void {
+  if (!parse) return;
+  const parsed = (parse(text) as { records: { value?: unknown }[] }).records;
+  for (const [index, record] of records.entries()) if ('value' in record) record.value = parsed[index]?.value;
+}
+
+/** A parser for JSON that may have `records`. */
+export function parsing(settings: Settings): (text: string) => any {
+  return (text) => {
+    const answer = JSON.parse(text);
+    if (answer.records) parseValues(settings, answer.records, text);
+    return answer;
+  };
+}
+
+/** Gets a record that is too large for a stream; `undefined` if it was deleted. */
+export async function fetchOne(
+  settings: Settings,
+  path: { topic: string; partition: number },
+  offset: number,
+  encoding: string,
+  signal: AbortSignal,
+): Promise<FetchedRecord | undefined> {
+  const call = { path, query: { offset, max_records: 1, encoding }, signal, parse: parsing(settings) };
+  try {
+    const page = (await retry(settings, signal, () => send(settings, OPERATIONS.fetchRecords, call))) as FetchResponse;
+    return page.records.find((record) => record.offset === offset);
+  } catch (error) {
+    if (!hasCode(error, 'offset-out-of-range')) throw error;
+  }
+}

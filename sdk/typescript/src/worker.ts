@@ -1,0 +1,127 @@
+// The worker of a queue. It keeps the lease of each record while its handler runs.
+
+import { TidegateError } from './errors.js';
+import { abortable, randomId, sleep } from './retry.js';
+import type { SettleRecords as Verdicts } from './types.js';
+
+/** The job is acknowledged when the handler returns, and has failed if it throws. `signal` aborts if the lease ends first. */
+export type Handler<Job> = (job: Job, signal: AbortSignal) => unknown;
+
+/** The calls of a queue. They are repeated while their errors are temporary. */
+export interface Queue<Job> {
+  /** `stopping` aborts when no further job is wanted, and `ending` when the client is closed. */
+  receive(most: number, key: string, stopping: AbortSignal, ending: AbortSignal): Promise<{ records: Job[]; lease_ms: number }>;
+  /** Returns the outcome of the one verdict. */
+  settle(verdicts: Verdicts, signal: AbortSignal): Promise<string | undefined>;
+  /** It is called before a handler. Its result is awaited before the verdict, and ends the worker if it fails. */
+  watch?(): () => Promise<void>;
+}
+
+/** A handler throws this to make a dead letter of its record at once. */
+export class Reject extends Error {
+  override name = 'Reject';
+}
+
+/** A handler throws this to choose the time until the next delivery, in place of the queue's backoff. */
+export class RetryAfter extends Error {
+  override name = 'RetryAfter';
+
+  constructor(readonly delayMs: number, message = '') {
+    super(message);
+  }
+}
+
+export class Worker<Job extends { receipt: string }> {
+  /** Resolves after `close`, when the handlers have ended. Rejects with an error that no retry helps, such as `queue-not-found`. */
+  readonly done: Promise<void>;
+  private readonly running = new Set<Promise<void>>();
+  private readonly stopping = new AbortController();
+  /** It aborts when the client is closed. */
+  private readonly ending = new AbortController();
+
+  constructor(
+    private readonly queue: Queue<Job>,
+    private readonly handler: Handler<Job>,
+    concurrency: number,
+    onEnd: () => void,
+  ) {
+    if (!Number.isSafeInteger(concurrency) || concurrency < 1) throw new RangeError('concurrency is a positive integer');
+    this.done = this.run(concurrency).finally(onEnd);
+  }
+
+  /** Takes no further records, and waits for the running handlers. */
+  close(): Promise<void> {
+    this.stopping.abort();
+    return this.done;
+  }
+
+  /** Stops at once. The leases run out. */
+  abandon(): void {
+    this.stopping.abort();
+    this.ending.abort(new TidegateError('closed', 'the client is closed'));
+  }
+
+  /** One receive waits at a time, so a socket or a browser always has room for verdicts. */
+  private async run(concurrency: number): Promise<void> {
+    const { signal } = this.stopping;
+    try {
+      while (!signal.aborted) {
+        if (this.running.size >= concurrency) await abortable(Promise.race(this.running), signal);
+        else await abortable(this.receive(concurrency - this.running.size), signal);
+      }
+    } catch (error) {
+      this.stopping.abort(error);
+    }
+    await Promise.all(this.running);
+    if (signal.reason instanceof TidegateError && !this.ending.signal.aborted) throw signal.reason;
+  }
+
+  private async receive(most: number): Promise<void> {
+    const { records, lease_ms } = await this.queue.receive(most, randomId(), this.stopping.signal, this.ending.signal);
+    for (const job of records) {
+      const work = this.stopping.signal.aborted ? this.settle({ release: [job.receipt] }) : this.handle(job, lease_ms);
+      const task: Promise<void> = work.then(() => {}, (error) => this.stopping.abort(error)).finally(() => this.running.delete(task));
+      this.running.add(task);
+    }
+  }
+
+  private async handle(job: Job, leaseMs: number): Promise<void> {
+    const { receipt } = job;
+    const lease = new AbortController();
+    const hasReturned = new AbortController();
+    const abandon = () => lease.abort(this.ending.signal.reason);
+    this.ending.signal.addEventListener('abort', abandon);
+    this.keepLease(receipt, leaseMs, hasReturned.signal).catch((error) => hasReturned.signal.aborted || lease.abort(error));
+
+    const confirm = this.queue.watch?.();
+    let verdicts: Verdicts = { ack: [receipt] };
+    try {
+      await this.handler(job, lease.signal);
+    } catch (thrown) {
+      const error = (thrown instanceof Error ? thrown.message : String(thrown)).slice(0, 128).replace(/[\ud800-\udfff]/gu, '?');
+      const delay_ms = thrown instanceof RetryAfter ? Math.round(thrown.delayMs) : undefined;
+      verdicts = thrown instanceof Reject ? { reject: [{ receipt, error }] } : { nack: [{ receipt, error, delay_ms }] };
+    }
+    try {
+      await confirm?.();
+    } finally {
+      hasReturned.abort();
+      this.ending.signal.removeEventListener('abort', abandon);
+    }
+    // A handler that has given up at the signal has not done its work.
+    if (!lease.signal.aborted) await this.settle(verdicts);
+  }
+
+  /** Fails when the lease has ended. */
+  private async keepLease(receipt: string, leaseMs: number, signal: AbortSignal): Promise<void> {
+    for (;;) {
+      await sleep(leaseMs / 3, signal);
+      const outcome = await this.settle({ extend: [{ receipt }] }, signal);
+      if (outcome === 'lease-over' || outcome === 'lease-lost') throw new TidegateError(outcome, 'the record is delivered again');
+    }
+  }
+
+  private settle(verdicts: Verdicts, signal = this.ending.signal): Promise<string | undefined> {
+    return this.queue.settle(verdicts, signal);
+  }
+}

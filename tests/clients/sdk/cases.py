@@ -1,0 +1,189 @@
+"""What the Python client does with one node. Usage: cases.py URL [unittest's arguments]"""
+
+import asyncio
+import http.server
+import logging
+import os
+import signal
+import subprocess
+import sys
+import threading
+import time
+import unittest
+
+from tidegate import AsyncTidegate, Reject, RetryAfter, Tidegate, TidegateError
+
+URL = sys.argv.pop(1)
+logging.disable(logging.ERROR)
+
+
+class Cases(unittest.TestCase):
+    def setUp(self):
+        self.tg = self.enterContext(Tidegate(URL))
+        self.name = self._testMethodName
+        self.tg.api.ensure_topic(self.name, {"partitions": 1})
+
+    def fill(self, count):
+        for number in range(count):
+            self.tg.produce(self.name, number)
+        self.tg.flush()
+
+    def consume(self, **options):
+        return self.tg.consume(self.name, group=self.name, idle_timeout=0, **options)
+
+    def stored(self):
+        return [record.value for record in self.tg.follow(self.name, start="earliest", idle_timeout=0)]
+
+    def fails(self, code, call, *arguments):
+        with self.assertRaises(TidegateError) as raised:
+            call(*arguments)
+        self.assertEqual(raised.exception.code, code)
+        return raised.exception
+
+    def test_values_come_back(self):
+        values = [{"large": 2**70, "text": "a\u2028b\x85c"}, "text", b"\x00\xff", None, [], 1.5]
+        for value in values:
+            self.tg.produce(self.name, value, key=b"\xff", headers={"a": "b", "c": b"\xfe", "d": None})
+        self.tg.flush()
+        self.assertEqual(self.stored(), values)
+        first = next(self.consume())
+        self.assertEqual((first.key, first.headers), (b"\xff", {"a": "b", "c": b"\xfe", "d": None}))
+
+    def test_invalid_arguments_fail_at_once(self):
+        for value, options in [(object(), {}), (float("nan"), {}), ("\ud800", {}), (1, {"key": 7}), (1, {"kye": "a"})]:
+            with self.assertRaises((TypeError, ValueError)):
+                self.tg.produce(self.name, value, **options)
+        for servers in ["", "a:1,", "ftp://a", "http://me:secret@a"]:
+            self.assertRaises(ValueError, Tidegate, servers)
+
+    def test_a_bad_record_fails_alone(self):
+        async def write():
+            async with AsyncTidegate(URL) as tg:
+                for number in range(9):
+                    await tg.produce(self.name, number, partition=7 if number == 4 else 0)
+
+        self.fails("partition-not-found", asyncio.run, write())
+        self.assertEqual(self.stored(), [0, 1, 2, 3, 5, 6, 7, 8])
+
+    def test_an_error_is_raised_once(self):
+        self.fails("topic-not-found", self.tg.produce("missing", 1).result)
+        self.tg.flush()
+        self.tg.produce("missing", 1)
+        self.fails("topic-not-found", self.tg.flush)
+        self.tg.flush()
+
+    def test_only_handled_records_are_committed(self):
+        self.fill(5)
+        for record in self.consume():
+            if record.value == 2:
+                break
+        self.assertEqual([record.value for record in self.consume()], [2, 3, 4])
+        group = self.tg.api.get_group(self.name)
+        self.assertEqual((group["lag_records"], group["members"]), (0, []))
+
+    def test_a_record_is_not_committed_without_its_result(self):
+        self.fill(3)
+        for record in self.consume():
+            if record.value == 0:
+                self.tg.produce("missing", 1)
+            else:
+                self.fails("topic-not-found", self.tg.flush)
+                with self.assertRaises(TidegateError):
+                    self.tg.close()
+                break
+        self.tg = self.enterContext(Tidegate(URL))
+        self.assertEqual(len(list(self.consume())), 3)
+
+    def test_a_failed_transaction_gets_its_batch_again(self):
+        self.fill(2)
+        targets = ["missing", self.name]
+        sizes = []
+        for batch in self.tg.batches(self.name, group=self.name, idle_timeout=0, filter="value < 2"):
+            sizes.append(len(batch))
+            try:
+                with self.tg.transaction() as transaction:
+                    transaction.consume(batch)
+                    transaction.produce(targets.pop(0), 9)
+            except TidegateError as error:
+                self.assertEqual(error.code, "topic-not-found")
+        self.assertEqual((sizes, self.stored()), ([2, 2], [0, 1, 9]))
+
+    def test_heartbeats_keep_a_slow_member(self):
+        self.fill(1)
+        for _ in self.consume(session_timeout_ms=2_000, max_poll_interval_ms=60_000):
+            before = self.tg.api.get_group(self.name)["members"]
+            time.sleep(3)
+        self.assertEqual((len(before), self.tg.api.get_group(self.name)["lag_records"]), (1, 0))
+
+    def test_a_follower_goes_on_at_its_cursor(self):
+        self.fill(3)
+        cursor = list(self.tg.follow(self.name, start="earliest", idle_timeout=0))[-1].cursor
+        self.fill(3)
+        self.tg.api.trim_partition(self.name, 0, {"before_offset": 4})
+        gaps = []
+        offsets = [record.offset for record in self.tg.follow(self.name, cursor=cursor, idle_timeout=0, on_gap=gaps.append)]
+        self.assertEqual((offsets, [(gap.from_offset, gap.to_offset) for gap in gaps]), ([4, 5], [(3, 4)]))
+
+    def test_a_worker_extends_and_settles(self):
+        self.fill(4)
+        self.tg.api.ensure_queue(self.name, {"topics": [self.name], "lease_ms": 1_500, "backoff": {"first_ms": 0}})
+        seen = []
+
+        def handle(job):
+            seen.append((job.value, job.delivery))
+            if job.value == 0:
+                time.sleep(2.5)
+            elif job.delivery == 1:
+                raise [Reject("never"), RetryAfter(0), KeyError("a bug")][job.value - 1]
+
+        self.tg.work(self.name, handle, concurrency=4, idle_timeout=0.2)
+        self.assertEqual(sorted(seen), [(0, 1), (1, 1), (2, 1), (2, 2), (3, 1), (3, 2)])
+        self.assertEqual(self.tg.api.get_queue(self.name)["status"]["totals"]["acknowledged"], 3)
+
+    def test_a_job_is_not_acknowledged_without_its_result(self):
+        self.fill(1)
+        self.tg.api.ensure_queue(self.name, {"topics": [self.name]})
+        self.fails("topic-not-found", lambda: self.tg.work(self.name, lambda _: self.tg.produce("missing", 1), idle_timeout=2))
+        self.assertEqual(self.tg.api.get_queue(self.name)["status"]["leased"], 1)
+
+    def test_a_proxy_has_a_clear_error(self):
+        requests = []
+
+        class Proxy(http.server.BaseHTTPRequestHandler):
+            def do_POST(self):
+                requests.append(self.rfile.read(int(self.headers["content-length"])))
+                self.send_error(502)
+
+            def log_message(self, *_):
+                pass
+
+        proxy = self.enterContext(http.server.HTTPServer(("127.0.0.1", 0), Proxy))
+        threading.Thread(target=proxy.serve_forever, daemon=True).start()
+        self.addCleanup(proxy.shutdown)
+        with Tidegate(f"127.0.0.1:{proxy.server_port},{URL}") as tg:
+            # It is not safe to repeat.
+            error = self.fails("bad-answer", tg.api.create_topic, {"name": "any"})
+            self.assertEqual((len(requests), error.may_have_effect), (1, True))
+            tg.api.get_topic(self.name)
+
+    def test_a_program_that_ends_loses_nothing(self):
+        program = f"import tidegate\ntg = tidegate.Tidegate({URL!r})\nfor n in range(9000): tg.produce({self.name!r}, n)"
+        subprocess.run([sys.executable, "-c", program], check=True)
+        self.assertEqual(self.stored(), list(range(9000)))
+
+    def test_ctrl_c_leaves_the_group(self):
+        self.fill(2)
+        program = f"""import tidegate
+with tidegate.Tidegate({URL!r}) as tg:
+    for record in tg.consume({self.name!r}, group={self.name!r}): print(record.value, flush=True)"""
+        with subprocess.Popen([sys.executable, "-c", program], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as child:
+            child.stdout.readline()
+            while self.tg.api.get_group(self.name)["lag_records"] > 0:
+                time.sleep(0.01)
+            os.kill(child.pid, signal.SIGINT)
+            child.wait(15)
+        self.assertEqual(self.tg.api.get_group(self.name)["members"], [])
+
+
+signal.signal(signal.SIGINT, signal.default_int_handler)
+unittest.main()
