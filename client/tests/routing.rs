@@ -7,7 +7,9 @@ mod fake;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fake::{Fake, Says, asks_for_identity, cluster, identity, is_write, problem, read_request, topic_of, written};
+use fake::{
+    Fake, Says, asks_for_identity, cluster, identity, is_write, offsets, problem, read_request, topic_of, written,
+};
 use parking_lot::Mutex;
 use serde_json::json;
 use tidegate_client::{Client, Error, NewRecord, ProducerError};

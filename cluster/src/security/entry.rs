@@ -31,6 +31,7 @@ pub struct User {
 /// The stored form of one entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[expect(clippy::large_enum_variant, reason = "most records are tokens")]
 pub(crate) enum AccountRecord {
     User(User),
     Token(Token),
@@ -46,6 +47,7 @@ pub(super) const IMPORT: u8 = b'i';
 /// One entry of a backup. Backups are kept for long, so its fields and variants are never renamed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[expect(clippy::large_enum_variant, reason = "most entries are tokens")]
 pub enum AccountEntry {
     /// A user, with the hash of its password.
     User(User),
