@@ -195,8 +195,8 @@ impl Filter {
         };
         let texts = || [record.value, record.key].into_iter().chain(record.headers.iter().map(|it| it.value)).flatten();
         let expiry = || Schedule::of(record.headers).ok()?.expires_at;
-        let of_token = self.of_token.as_ref().map_or(Ok(Some(true)), |filter| filter.evaluate(partition, record))?;
-        let holds = of_token == Some(true)
+        // The reader cannot change its token's filter, so one record that takes too long would stop it for good.
+        let holds = self.of_token.as_ref().is_none_or(|filter| filter.evaluate(partition, record) == Ok(Some(true)))
             && self.key.as_ref().is_none_or(|key| record.key == Some(key.as_bytes()))
             && self
                 .key_prefix

@@ -21,7 +21,7 @@ use tokio::time::{Instant, Sleep, sleep};
 use super::access::SocketAccess;
 use super::produce::{self, Produced, Producing};
 use super::protocol::{Flow, IN_FLIGHT_MAX, ProtocolState, Refusal, SUBSCRIPTIONS_MAX, SocketSubscription};
-use super::requests::{AckFrame, HelloFrame, Request, invalid_frame};
+use super::requests::{AckFrame, HelloFrame, Request, SeekFrame, invalid_frame};
 use super::subscribe::SocketSettings;
 use super::transact::{Change, Transacted};
 use super::turns::{Answered, MemberMove, Turns};
@@ -355,13 +355,7 @@ impl Task {
                 let at = self.next_ping().min(self.timer.deadline());
                 self.timer.as_mut().reset(at);
             }
-            Request::Seek(frame) => {
-                let subscription = self.protocol.get(frame.sub)?;
-                Box::pin(subscription.feed.seek(frame.to)).await?;
-                subscription.flow.wait_for(0);
-                let cursor = Some(subscription.feed.cursor(false));
-                self.send(&OkFrame { id, sub: Some(frame.sub), cursor });
-            }
+            Request::Seek(frame) => Box::pin(self.seek(id, frame)).await?,
             Request::Ack(frame) => self.ack(frame)?,
             Request::Transaction(request) => {
                 self.access.admit(request.kind(), bytes)?;
@@ -392,6 +386,16 @@ impl Task {
             Request::Ping(ping) => self.send(&PongFrame { t: ping.t }),
             Request::Credit(_) | Request::Pong => {}
         }
+        Ok(())
+    }
+
+    async fn seek(&mut self, id: Option<u64>, frame: SeekFrame) -> Result<(), Refusal> {
+        let subscription = self.protocol.get(frame.sub)?;
+        subscription.feed.seek(frame.to).await?;
+        subscription.flow.wait_for(0);
+
+        let cursor = Some(subscription.feed.cursor(false));
+        self.send(&OkFrame { id, sub: Some(frame.sub), cursor });
         Ok(())
     }
 

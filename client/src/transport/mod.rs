@@ -121,6 +121,11 @@ impl Transport {
                     source.discard(&token);
                     refused = Some((token, error));
                 }
+                // A call that waits can outlast a second token as well. The next one may do.
+                (Err(Error::Problem(mut problem)), Some(_)) if has_expired(&problem) => {
+                    problem.retryable = true;
+                    return Err(Error::Problem(problem));
+                }
                 (result, _) => return result,
             }
         }
@@ -364,6 +369,10 @@ fn is_server_failure(error: &Error) -> bool {
         | Error::Certificate { .. }
         | Error::Answer { .. } => false,
     }
+}
+
+fn has_expired(problem: &Problem) -> bool {
+    problem.status == Some(401) && problem.extras.get("reason").is_some_and(|reason| reason == "expired")
 }
 
 /// Whether a node has refused a call unread, as it does during a restart.

@@ -1,7 +1,5 @@
 //! The whole state as events, so that earlier ones can be deleted. A checkpoint needs no format of its own.
 
-use std::cmp::Reverse;
-
 use super::backlog::Backlog;
 use super::event::{Event, Events};
 use super::state::State;
@@ -42,7 +40,7 @@ impl State {
                 .take_while(|records| !records.is_empty())
                 .map(move |records| Event::Queued { lane, records })
         });
-        let timers = self.timers.iter().map(|Reverse(timer)| Event::Delayed(*timer));
+        let timers = self.timers.iter().map(Event::Delayed);
         let locks = self.locks.iter().map(|(address, id)| Event::Locked { address: *address, producer_id: Some(*id) });
         let numbers = Event::Numbered { next_lease: self.next_lease, next_serial: self.next_serial };
 

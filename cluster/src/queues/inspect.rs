@@ -64,7 +64,7 @@ impl State {
                 lanes.flat_map(|(lane, _)| self.records_of(lane)).filter(|it| it.state == state).take(most).collect()
             }
             RecordState::Timed => {
-                let delayed = smallest(self.timers.iter().map(|Reverse(timer)| *timer), most).into_iter();
+                let delayed = smallest(self.timers.iter(), most).into_iter();
                 let delayed = delayed.map(|timer| OpenRecord::untried(timer.address(), state, Some(timer.due)));
                 let mut timed = Vec::from_iter(delayed.chain(self.by_due_time.values().take(most).map(tried)));
                 timed.sort_by_key(|record| record.due);
@@ -115,7 +115,7 @@ impl State {
             rest.filter(|(_, rest)| !rest.is_empty()).for_each(|(of, rest)| all.entry(of).or_default().insert(rest));
         } else {
             let waiting = self.lanes.backlogs().flat_map(|(_, backlog)| backlog.iter()).map(|record| record.address);
-            let delayed = self.timers.iter().map(|Reverse(timer)| timer.address());
+            let delayed = self.timers.iter().map(|timer| timer.address());
             let mut open = Vec::from_iter(waiting.chain(delayed).chain(self.tried.keys().copied()));
             open.sort_unstable();
             for run in open.chunk_by(|one, next| one.source == next.source && one.offset.next() == next.offset) {

@@ -17,7 +17,7 @@
 //! | `scan`, `receive`, `settle` | the decisions: what enters, what a worker gets, and what its answer does |
 //! | `queue` | what they share: time, rules, limits, and the events of a step |
 //! | `checkpoint`, `state`, `event` | the state as events; applying an event; the stored format |
-//! | `lanes`, `backlog` | which record is next; waiting records in a few bytes each |
+//! | `lanes`, `backlog`, `timers` | which record is next; waiting records in a few bytes each; delayed ones |
 //! | `terms`, `limits` | addresses, stages and counts; what a node allows |
 
 mod backlog;
@@ -53,3 +53,4 @@ pub use crate::metadata::queue::{
 
 #[cfg(test)]
 mod tests;
+mod timers;

@@ -1,7 +1,6 @@
 //! What a queue knows. Only [`State::apply`] changes it.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 
 use rangemap::RangeMap;
@@ -13,6 +12,7 @@ use super::lanes::{Held, Lanes};
 use super::terms::{
     Address, Counts, End, LaneId, Lease, Loss, Mark, SourceId, SourceIndex, Stage, Timer, Totals, Tried,
 };
+use super::timers::Timers;
 
 /// The memory of a tried record, with its indexes.
 const TRIED_BYTES: usize = 500;
@@ -37,7 +37,7 @@ impl Source {
 pub struct State {
     pub(super) sources: Vec<Source>,
     pub(super) lanes: Lanes,
-    pub(super) timers: BinaryHeap<Reverse<Timer>>,
+    pub(super) timers: Timers,
     pub(super) tried: BTreeMap<Address, Tried>,
     /// Those that still have a record.
     pub(super) leases: BTreeMap<u64, Lease>,
@@ -93,7 +93,7 @@ impl State {
         let unread =
             self.sources().filter_map(|(source, _)| Some(Address { source, offset: self.unread(source)?.start }));
         let waiting = self.lanes.backlogs().flat_map(|(_, backlog)| backlog.lowest());
-        let delayed = self.timers.iter().map(|Reverse(timer)| timer.address());
+        let delayed = self.timers.iter().map(|timer| timer.address());
         unread.chain(waiting).chain(delayed)
     }
 
@@ -130,7 +130,7 @@ impl State {
     }
 
     pub(super) fn first_timer(&self) -> Option<Timer> {
-        self.timers.peek().map(|Reverse(timer)| *timer)
+        self.timers.first()
     }
 
     /// The records that are under a lease, in the order of their lanes.
@@ -156,15 +156,14 @@ impl State {
             }
             Event::Delayed(timer) => {
                 self.check(timer.address())?;
-                self.timers.push(Reverse(*timer));
+                self.timers.push(*timer);
             }
             Event::Due { at, most } => self.end_timers(*at, *most),
             Event::Taken { lane, count } => self.take(*lane, *count)?,
             Event::Dropped { lane, count } => require(self.lanes.pop(*lane, *count, drop), TOO_SHORT)?,
             Event::Removed { source, offsets } => {
                 self.lanes.remove(*source, offsets);
-                self.timers.retain(|Reverse(timer)| timer.source != *source || !offsets.contains(&timer.offset));
-                self.timers.shrink_to_fit();
+                self.timers.retain(|timer| timer.source != *source || !offsets.contains(&timer.offset));
             }
             Event::Added { address, tried } => self.add(*address, tried.clone())?,
             Event::Granted { number, lease } => {
@@ -228,12 +227,8 @@ impl State {
 
     fn end_timers(&mut self, at: Timestamp, most: usize) {
         for _ in 0..most {
-            let Some(timer) = self.first_timer().filter(|timer| timer.due <= at) else { break };
-            self.timers.pop();
+            let Some(timer) = self.timers.pop_if(|timer| timer.due <= at) else { break };
             self.lanes.push(timer.lane(), [Waiting { address: timer.address(), expires: timer.expires }]);
-        }
-        if self.timers.len() < self.timers.capacity() / 4 {
-            self.timers.shrink_to(2 * self.timers.len());
         }
     }
 

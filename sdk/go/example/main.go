@@ -12,11 +12,18 @@ import (
 	"log"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
 	"tidegate.dev/tidegate"
 )
+
+// A poll can end early and without records, as when the group changes. So a consumer measures its idle time.
+const idleTime = 3 * time.Second
+
+// After these codes a member joins again.
+var lostCodes = []string{"unknown-member", "fenced-member-epoch"}
 
 // Cluster has a client for each node.
 type Cluster struct {
@@ -40,7 +47,8 @@ func (c *Cluster) Call(result any, send func(*tidegate.Client) (*http.Response, 
 		}
 
 		var refusal Refusal
-		if err == nil || (errors.As(err, &refusal) && !refusal.Retryable) || time.Now().After(end) {
+		isFinal := errors.Is(err, context.Canceled) || (errors.As(err, &refusal) && !refusal.Retryable)
+		if err == nil || isFinal || time.Now().After(end) {
 			return err
 		}
 		c.current = (c.current + 1) % len(c.nodes)
@@ -72,9 +80,10 @@ func (c *Cluster) Produce(ctx context.Context, topic string, records ...tidegate
 	})
 }
 
-// Consume passes each record to handle at least once, until none has come for a second.
+// Consume passes each record to handle at least once, until none has come for idleTime.
 func (c *Cluster) Consume(ctx context.Context, group, topic string, handle func(tidegate.FetchedRecord)) error {
 	member, cursor := "", ""
+	idleSince := time.Now()
 	for {
 		if member == "" {
 			member = rand.Text()
@@ -94,18 +103,22 @@ func (c *Cluster) Consume(ctx context.Context, group, topic string, handle func(
 		err := c.Call(&polled, func(node *tidegate.Client) (*http.Response, error) {
 			return node.PollGroup(ctx, group, member, tidegate.PollGroup{Cursor: cursor, MaxWaitMs: new(int64(1000))})
 		})
-		if refusal := (Refusal{}); errors.As(err, &refusal) && refusal.Code == "unknown-member" {
+		if refusal := (Refusal{}); errors.As(err, &refusal) && slices.Contains(lostCodes, refusal.Code) {
 			member = ""
 			continue
 		} else if err != nil {
 			return err
 		}
 
+		for _, gap := range polled.Skipped {
+			log.Printf("records are missing: %+v", gap)
+		}
 		for _, record := range polled.Records {
 			handle(record)
+			idleSince = time.Now()
 		}
 		cursor = polled.Cursor
-		if len(polled.Records) == 0 {
+		if time.Since(idleSince) > idleTime {
 			return c.Call(nil, func(node *tidegate.Client) (*http.Response, error) {
 				return node.LeaveGroup(ctx, group, member, &tidegate.LeaveGroupParams{Cursor: &cursor})
 			})
@@ -127,7 +140,11 @@ func main() {
 	}))
 	check(cluster.Produce(ctx, "orders", tidegate.ProduceRecord{Key: new("ann"), Text: new("tea")}))
 	check(cluster.Consume(ctx, "billing", "orders", func(record tidegate.FetchedRecord) {
-		fmt.Println(*record.Key, *record.Text)
+		if record.Key != nil && record.Text != nil {
+			fmt.Println(*record.Key, *record.Text)
+		} else {
+			check(json.NewEncoder(os.Stdout).Encode(record))
+		}
 	}))
 }
 

@@ -24,6 +24,11 @@ public class Orders {
         T send(ApiClient node) throws ApiException;
     }
 
+    /** A poll can end early and without records, as when the group changes. So a consumer measures its idle time. */
+    private static final int IDLE_SECONDS = 3;
+    /** After these codes a member joins again. */
+    private static final List<String> LOST_CODES = List.of("unknown-member", "fenced-member-epoch");
+
     private final String[] nodes;
     private final ApiClient client = new ApiClient().setReadTimeout(60_000);
     private int current;
@@ -65,7 +70,7 @@ public class Orders {
         call(node -> new RecordsApi(node).produceRecords(topic, request).idempotencyKey(key).execute());
     }
 
-    /** Passes each record to a handler at least once, until none has come for a second. */
+    /** Passes each record to a handler at least once, until none has come for IDLE_SECONDS. */
     void consume(String group, String topic, Consumer<FetchedRecord> handler) throws Exception {
         while (true) {
             try {
@@ -73,7 +78,7 @@ public class Orders {
                 return;
             } catch (ApiException error) {
                 Problem problem = problemOf(error);
-                if (problem == null || !problem.getCode().equals("unknown-member")) {
+                if (problem == null || !LOST_CODES.contains(problem.getCode())) {
                     throw error;
                 }
             }
@@ -85,13 +90,17 @@ public class Orders {
         PollGroup poll = new PollGroup().maxWaitMs(1_000L);
         poll.cursor(call(node -> new GroupsApi(node).joinGroup(group, member, join).execute()).getCursor());
 
-        PollResponse polled;
-        do {
+        Instant end = Instant.now().plusSeconds(IDLE_SECONDS);
+        while (Instant.now().isBefore(end)) {
             // The poll also commits the records before its cursor.
-            polled = call(node -> new GroupsApi(node).pollGroup(group, member, poll).execute());
-            polled.getRecords().forEach(handler);
+            PollResponse polled = call(node -> new GroupsApi(node).pollGroup(group, member, poll).execute());
+            polled.getSkipped().forEach(gap -> System.err.println("records are missing: " + gap.toJson()));
+            for (FetchedRecord record : polled.getRecords()) {
+                handler.accept(record);
+                end = Instant.now().plusSeconds(IDLE_SECONDS);
+            }
             poll.cursor(polled.getCursor());
-        } while (!polled.getRecords().isEmpty());
+        }
         call(node -> new GroupsApi(node).leaveGroup(group, member).cursor(poll.getCursor()).executeWithHttpInfo());
     }
 

@@ -9,8 +9,8 @@ from typing import Any, Self, Unpack
 from ._follow import Follower, FollowOptions
 from ._group import Batch, GroupOptions, Member
 from ._producer import Delivery, Producer
-from ._records import Job, Record, RecordOptions, encode
-from ._transaction import Transaction, abandon, commit
+from ._records import Job, Record, RecordOptions, encode, report
+from ._transaction import Transaction, commit
 from ._transport import TokenSource, Transport
 from ._worker import Worker, WorkOptions
 from .api import AsyncApi
@@ -64,8 +64,10 @@ class AsyncTidegate:
         """As `consume`, with the records of one poll at a time."""
         member = self._join(topics, group, options)
         try:
-            while batch := await member.next_batch():
-                yield batch
+            while (batch := await member.next_batch()) is not None:
+                report(batch.gaps, options.get("on_gap"))
+                if batch.records:
+                    yield batch
         finally:
             await self._end(member)
 
@@ -73,32 +75,31 @@ class AsyncTidegate:
         """Reads all partitions without a group, and then waits for new records."""
         follower = self._follow(topic, options)
         try:
-            while records := await follower.next_records():
-                for record in records:
+            while page := await follower.next_page():
+                report(page.gaps, options.get("on_gap"))
+                for record in page.records:
                     yield record
         finally:
             await self._end(follower)
 
     async def work(self, queue: str, handler: Callable[[Job], Awaitable[object]], **options: Unpack[WorkOptions]) -> None:
         """Runs a handler for each job of a queue. When it is cancelled, the running handlers finish first."""
-        await Worker(self.api, self._producer, queue, handler, options).run()
+        await Worker(self._transport, self._producer, queue, handler, options).run()
 
     @contextlib.asynccontextmanager
-    async def transaction(self) -> AsyncIterator[Transaction]:
-        """Commits what the block adds, unless that raises an error."""
-        transaction = Transaction()
-        try:
-            yield transaction
-            await self._commit(transaction)
-        except BaseException:
-            abandon(transaction)
-            raise
+    async def transaction(self, batch: Batch | None = None) -> AsyncIterator[Transaction]:
+        """Commits what the block adds, unless that raises an error.
+
+        `batch` is committed with it. If the transaction fails, try another one, or the group gets the batch again.
+        """
+        transaction = Transaction(batch)
+        yield transaction
+        await self._commit(transaction)
 
     async def close(self) -> None:
         """Leaves the groups, and waits until all records are written."""
         try:
-            for reader in list(self._readers):
-                await self._end(reader)
+            await asyncio.gather(*map(self._end, list(self._readers)))
         finally:
             try:
                 await self._producer.close()
@@ -110,7 +111,7 @@ class AsyncTidegate:
         await commit(transaction, self._transport)
 
     def _join(self, topics: str | Sequence[str], group: str, options: GroupOptions) -> Member:
-        member = Member(self.api, self._producer, topics, group, options)
+        member = Member(self._transport, self._producer, topics, group, options)
         self._readers.add(member)
         return member
 

@@ -4,12 +4,12 @@ import asyncio
 import json
 import time
 from collections.abc import AsyncGenerator, Callable
-from typing import Any, Literal, TypedDict
+from typing import Any, Literal, NamedTuple, TypedDict
 
 import httpx
 
 from ._errors import TidegateError
-from ._records import Gap, Record, fields_of, log_gap
+from ._records import Gap, Record, fields_of
 from ._transport import Call, Operation, Transport, backoff, log, persist
 from .api import AsyncApi
 
@@ -31,6 +31,13 @@ class FollowOptions(TypedDict, total=False):
     on_gap: Callable[[Gap], object]
 
 
+class Page(NamedTuple):
+    """What has arrived together."""
+
+    records: list[Record]
+    gaps: list[Gap]
+
+
 class Follower:
     def __init__(self, transport: Transport, topic: str, options: FollowOptions) -> None:
         if unknown := options.keys() - FollowOptions.__annotations__.keys():
@@ -42,13 +49,15 @@ class Follower:
         self._has_begun = False
         self._failures = 0
         self._idle_since: float | None = None
+        self._response: httpx.Response | None = None
         self._frames: AsyncGenerator[Any, None] | None = None
+        self._is_closed = False
 
-    async def next_records(self) -> list[Record] | None:
-        """`None` when the idle time is over."""
+    async def next_page(self) -> Page | None:
+        """`None` when the idle time is over, or after `close`."""
         if self._idle_since is not None:
             self._idle_since = time.monotonic()
-        while True:
+        while not self._is_closed:
             frames = self._frames = self._frames or await self._open()
             idle_seconds = self._idle_seconds()
             try:
@@ -60,13 +69,20 @@ class Follower:
                 await self._reopen(error)
                 continue
 
-            if records := await self._take(frame):
-                return records
+            page = await self._take(frame)
+            if page.records or page.gaps:
+                return page
+        return None
 
     async def close(self) -> None:
-        frames, self._frames = self._frames, None
-        if frames:
-            await frames.aclose()
+        """It also ends a `next_page` that waits."""
+        self._is_closed = True
+        await self._end_stream()
+
+    async def _end_stream(self) -> None:
+        response, self._response, self._frames = self._response, None, None
+        if response:
+            await response.aclose()
 
     def _idle_seconds(self) -> float:
         timeout = self._options.get("idle_timeout", float("inf"))
@@ -80,27 +96,33 @@ class Follower:
             await response.aclose()
             raise TidegateError("bad-answer", "the answer is no stream of records; is a proxy in between?")
         self._has_begun = True
+        self._response = response
         return frames_of(response)
 
     async def _reopen(self, cause: Exception) -> None:
+        await self._end_stream()
+        if self._is_closed:
+            return
         log.info("the stream has ended (%r); trying again", cause)
-        await self.close()
         self._idle_since = None
         self._transport.change_server()
         await asyncio.sleep(backoff(self._failures))
         self._failures += 1
 
-    async def _take(self, frame: Any) -> list[Record]:
-        records = []
+    async def _take(self, frame: Any) -> Page:
+        page = Page([], [])
         match frame["op"]:
             case "records":
                 self._failures = 0
                 for given in frame["records"]:
-                    records += await self._fetch(given) if "omitted" in given else [given]
+                    if whole := await self._fetch(given) if "omitted" in given else given:
+                        page.records.append(Record(*fields_of(self._topic, whole)))
+                    else:
+                        page.gaps.append(Gap(self._topic, given["partition"], given["offset"], given["offset"] + 1, "retention"))
             case "caught_up":
                 self._idle_since = time.monotonic()
             case "gap":
-                self._report(Gap(self._topic, frame["partition"], frame["from"], frame["to"], frame["reason"]))
+                page.gaps.append(Gap(self._topic, frame["partition"], frame["from"], frame["to"], frame["reason"]))
             case "error":
                 error = TidegateError.of_problem(frame["problem"])
                 # The next stream asks for a new token.
@@ -109,38 +131,28 @@ class Follower:
                 await self._reopen(error)
 
         self._cursor = frame.get("cursor", self._cursor)
-        taken = [Record(*fields_of(self._topic, given)) for given in records]
-        if taken:
-            taken[-1].cursor = self._cursor
-        return taken
+        if page.records:
+            page.records[-1].cursor = self._cursor
+        return page
 
-    async def _fetch(self, omitted: Any) -> list[Any]:
-        """Gets a record that is too large for the stream."""
+    async def _fetch(self, omitted: Any) -> Any:
+        """Gets a record that is too large for the stream; `None` if it was deleted."""
         api = AsyncApi(self._transport.send)
         partition = omitted["partition"]
         offset = omitted["offset"]
         page = await persist(
             lambda: api.fetch_records(self._topic, partition, offset=offset, max_records=1, offset_reset="earliest")
         )
-        found = [record for record in page["records"] if record["offset"] == offset]
-        if not found:
-            self._report(Gap(self._topic, partition, offset, offset + 1, "retention"))
-        return found
-
-    def _report(self, gap: Gap) -> None:
-        self._options.get("on_gap", log_gap)(gap)
+        return next((record for record in page["records"] if record["offset"] == offset), None)
 
 
 async def frames_of(response: httpx.Response) -> AsyncGenerator[Any, None]:
     # `aiter_lines` of httpx also splits at U+2028 and other characters that JSON leaves as they are.
     rest = bytearray()
-    try:
-        async for part in response.aiter_bytes():
-            *ends, begun = part.split(b"\n")
-            for end in ends:
-                line, rest = rest + end, bytearray()
-                if line:
-                    yield json.loads(line)
-            rest += begun
-    finally:
-        await response.aclose()
+    async for part in response.aiter_bytes():
+        *ends, begun = part.split(b"\n")
+        for end in ends:
+            line, rest = rest + end, bytearray()
+            if line:
+                yield json.loads(line)
+        rest += begun

@@ -10,8 +10,8 @@ from typing import Literal, TypedDict
 
 from ._errors import TidegateError
 from ._producer import Producer
-from ._records import Gap, Record, fields_of, log_gap
-from ._transport import log, persist
+from ._records import Gap, Record, fields_of
+from ._transport import Transport, log, persist
 from .api import AsyncApi
 from .types import JoinGroup, OffsetItem, PollGroup, PollResponse
 
@@ -43,6 +43,8 @@ class Batch:
     """The records of one poll. A transaction can commit them together with their results."""
 
     records: list[Record]
+    # The records that are missing before them.
+    gaps: list[Gap]
     group: str
     member_id: str
     from_cursor: str
@@ -51,6 +53,10 @@ class Batch:
     handled: int = 0
     # Other members may have its partitions now, so it is not committed.
     is_lost: bool = False
+    # A transaction has begun with it and has not committed. No poll may commit it without its results.
+    lacks_results: bool = False
+    # The member is leaving, so the rest of it is for another one.
+    is_closed: bool = False
 
     def __iter__(self) -> Iterator[Record]:
         return iter(self.records)
@@ -61,7 +67,7 @@ class Batch:
     def one_by_one(self) -> Iterator[Record]:
         """A record counts as handled when the next one is asked for."""
         for record in self.records:
-            if self.is_lost:
+            if self.is_lost or self.is_closed:
                 return
             yield record
             self.handled += 1
@@ -70,7 +76,7 @@ class Batch:
 class Member:
     def __init__(
         self,
-        api: AsyncApi,
+        transport: Transport,
         producer: Producer,
         topics: str | Sequence[str],
         group: str,
@@ -78,7 +84,8 @@ class Member:
     ) -> None:
         if unknown := options.keys() - GroupOptions.__annotations__.keys():
             raise TypeError(f"a group has no option {', '.join(unknown)}")
-        self._api = api
+        self._transport = transport
+        self._api = AsyncApi(transport.send)
         self._producer = producer
         self._topics = [topics] if isinstance(topics, str) else list(topics)
         self._group = group
@@ -97,8 +104,8 @@ class Member:
         self._closing: asyncio.Task[None] | None = None
 
     async def next_batch(self) -> Batch | None:
-        """Commits the last batch. Returns `None` when the idle time is over."""
-        if self._batch:
+        """Commits the last batch. The next one has records or gaps; it is `None` when the idle time is over."""
+        if self._batch is not None and not self._closing:
             await self._finish(self._batch)
 
         idle_since = time.monotonic()
@@ -106,14 +113,13 @@ class Member:
         while not self._closing:
             wait = min(POLL_SECONDS, max(0.0, idle_since + idle_timeout - time.monotonic()))
             from_cursor, polled = await (persist(lambda: self._poll(wait)) if self._has_joined else self._poll(wait))
-            if polled is None:
+            if polled is None or self._closing:
                 continue
-            for gap in polled["skipped"]:
-                report = self._options.get("on_gap", log_gap)
-                report(Gap(gap["topic"], gap["partition"], gap["from_offset"], gap["to_offset"], gap["reason"]))
 
-            if records := [Record(*fields_of(given["topic"], given)) for given in polled["records"]]:
-                self._batch = Batch(records, self._group, self._id or "", from_cursor, polled["cursor"])
+            records = [Record(*fields_of(given["topic"], given)) for given in polled["records"]]
+            gaps = [Gap(it["topic"], it["partition"], it["from_offset"], it["to_offset"], it["reason"]) for it in polled["skipped"]]
+            if records or gaps:
+                self._batch = Batch(records, gaps, self._group, self._id or "", from_cursor, polled["cursor"])
                 self._delivered_at = time.monotonic()
                 self._raised_before = self._producer.last_raised
                 self._heartbeats = asyncio.create_task(self._keep_alive(self._batch))
@@ -142,7 +148,7 @@ class Member:
         self._stop_heartbeats()
         self._batch = None
         self._cursor = batch.cursor
-        if batch.is_lost:
+        if batch.is_lost or batch.lacks_results:
             await self._leave(None)
 
         is_fast = time.monotonic() - self._delivered_at < BATCH_SECONDS
@@ -151,7 +157,7 @@ class Member:
     async def _poll(self, wait: float) -> tuple[str, PollResponse | None]:
         """Returns the cursor that was sent, and the answer; `None` if the member has to join again."""
         member = self._id or await self._join()
-        request: PollGroup = {"cursor": self._cursor, "max_wait_ms": round(wait * 1000)}
+        request: PollGroup = {"cursor": self._cursor, "max_wait_ms": round(wait * 1000), "sends_heartbeats": True}
         request["max_records"] = self._options.get("max_records", self._records)
         if "filter" in self._options:
             request["filter"] = self._options["filter"]
@@ -186,10 +192,11 @@ class Member:
         return member
 
     async def _keep_alive(self, batch: Batch) -> None:
+        api = AsyncApi(self._transport.hurried(self._heartbeat_seconds))
         while True:
             await asyncio.sleep(self._heartbeat_seconds)
             try:
-                await self._api.heartbeat(batch.group, batch.member_id, {"cursor": batch.cursor})
+                await api.heartbeat(batch.group, batch.member_id, {"cursor": batch.cursor})
             except TidegateError as error:
                 log.warning("a heartbeat has failed: %s", error)
                 if error.code in LOST_CODES:
@@ -211,20 +218,25 @@ class Member:
 
     async def _close(self) -> None:
         batch = self._batch
-        cursor = None if batch else self._cursor
+        if batch is None:
+            return await self._leave(self._cursor)
+
+        batch.is_closed = True
+        handled = batch.records[: batch.handled]
+        cursor = None
         try:
-            if batch and batch.handled and not batch.is_lost:
-                await self._producer.confirm(self._raised_before)
-                if batch.handled == len(batch):
+            # This may run in the finaliser of a generator, where a raised error would be lost.
+            if handled and not batch.is_lost and await self._producer.is_confirmed(self._raised_before):
+                if len(handled) == len(batch):
                     cursor = batch.cursor
                 else:
-                    await self._commit_handled(batch)
+                    await self._commit_handled(batch, handled)
         finally:
             self._stop_heartbeats()
             await self._leave(cursor)
 
-    async def _commit_handled(self, batch: Batch) -> None:
-        last = {(record.topic, record.partition): record for record in batch.records[: batch.handled]}
+    async def _commit_handled(self, batch: Batch, handled: list[Record]) -> None:
+        last = {(record.topic, record.partition): record for record in handled}
         offsets = [OffsetItem(topic=it.topic, partition=it.partition, next_offset=it.offset + 1) for it in last.values()]
         with contextlib.suppress(TidegateError, TimeoutError):
             async with asyncio.timeout(LEAVE_SECONDS):

@@ -1,7 +1,7 @@
 """Records as programs have them, and their JSON."""
 
 from base64 import b64decode, b64encode
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, TypedDict
 
@@ -65,8 +65,12 @@ class Gap:
     reason: str
 
 
-def log_gap(gap: Gap) -> None:
-    log.warning("records are missing: %s", gap)
+def report(gaps: list[Gap], on_gap: Callable[[Gap], object] | None) -> None:
+    for gap in gaps:
+        if on_gap:
+            on_gap(gap)
+        else:
+            log.warning("records are missing: %s", gap)
 
 
 def encode(value: Any, options: RecordOptions) -> bytes:

@@ -3,11 +3,12 @@
 import asyncio
 import atexit
 import contextlib
+import inspect
 import os
 import ssl
 import threading
 from collections.abc import Callable, Coroutine, Generator, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, Self, TypeVar, Unpack
 
 from ._async import AsyncTidegate
@@ -15,10 +16,10 @@ from ._errors import TidegateError
 from ._follow import Follower, FollowOptions
 from ._group import Batch, GroupOptions, Member
 from ._producer import Delivery
-from ._records import Job, Record, RecordOptions, encode
-from ._transaction import Transaction, abandon
+from ._records import Job, Record, RecordOptions, encode, report
+from ._transaction import Transaction
 from ._transport import TokenSource
-from ._worker import WorkOptions
+from ._worker import Exit, WorkOptions
 from .api import Api
 
 T = TypeVar("T")
@@ -41,6 +42,7 @@ class Tidegate:
     ) -> None:
         self._client = AsyncTidegate(servers, token=token, timeout=timeout, verify=verify)
         self._loop = asyncio.new_event_loop()
+        self._loop.set_default_executor(LastingExecutor())
         self._thread = threading.Thread(target=self._loop.run_forever, name="tidegate", daemon=True)
         self._thread.start()
         self._process = os.getpid()
@@ -86,8 +88,10 @@ class Tidegate:
         """As `consume`, with the records of one poll at a time."""
         member = self._client._join(topics, group, options)
         try:
-            while batch := self._run(member.next_batch()):
-                yield batch
+            while not self._is_closed and (batch := self._run(member.next_batch())) is not None:
+                report(batch.gaps, options.get("on_gap"))
+                if batch.records:
+                    yield batch
         finally:
             self._end(member)
 
@@ -95,8 +99,9 @@ class Tidegate:
         """Reads all partitions without a group, and then waits for new records."""
         follower = self._client._follow(topic, options)
         try:
-            while records := self._run(follower.next_records()):
-                yield from records
+            while not self._is_closed and (page := self._run(follower.next_page())):
+                report(page.gaps, options.get("on_gap"))
+                yield from page.records
         finally:
             self._end(follower)
 
@@ -105,19 +110,27 @@ class Tidegate:
 
         A handler that returns acknowledges its job. One that raises an error fails it.
         """
+        if inspect.iscoroutinefunction(handler):
+            raise TypeError("a handler with `async def` needs AsyncTidegate")
         with ThreadPoolExecutor(options.get("concurrency", 1), "tidegate-work") as threads:
-            self._run(self._client.work(queue, lambda job: self._loop.run_in_executor(threads, handler, job), **options))
+
+            async def start(job: Job) -> None:
+                await self._loop.run_in_executor(threads, call_handler, handler, job)
+
+            try:
+                self._run(self._client.work(queue, start, **options))
+            except Exit as carrier:
+                raise carrier.__cause__ or carrier from None
 
     @contextlib.contextmanager
-    def transaction(self) -> Iterator[Transaction]:
-        """Commits what the block adds, unless that raises an error."""
-        transaction = Transaction()
-        try:
-            yield transaction
-            self._run(self._client._commit(transaction))
-        except BaseException:
-            abandon(transaction)
-            raise
+    def transaction(self, batch: Batch | None = None) -> Iterator[Transaction]:
+        """Commits what the block adds, unless that raises an error.
+
+        `batch` is committed with it. If the transaction fails, try another one, or the group gets the batch again.
+        """
+        transaction = Transaction(batch)
+        yield transaction
+        self._run(self._client._commit(transaction))
 
     def close(self) -> None:
         """Leaves the groups, and waits until all records are written."""
@@ -140,7 +153,12 @@ class Tidegate:
             raise TidegateError("closed", "the client belongs to the parent process; create one after the fork")
 
     def _end(self, reader: Member | Follower) -> None:
-        if not self._is_closed:
+        if self._is_closed:
+            return
+        # The garbage collector can finalise a generator on any thread.
+        if threading.current_thread() is self._thread:
+            self._loop.create_task(self._client._end(reader))
+        else:
             self._run(self._client._end(reader))
 
     def _run(self, work: Coroutine[Any, Any, T]) -> T:
@@ -167,6 +185,33 @@ class Tidegate:
         if tasks[0].cancelled():
             raise TidegateError("closed", "the client is closed")
         return tasks[0].result()
+
+
+class LastingExecutor(ThreadPoolExecutor):
+    """Python ends its pools before it calls `atexit`, where the last records still need names resolved and a token."""
+
+    def submit(self, function: Callable[..., T], /, *arguments: Any, **named: Any) -> Future[T]:
+        with contextlib.suppress(RuntimeError):
+            return super().submit(function, *arguments, **named)
+        future: Future[T] = Future()
+        try:
+            future.set_result(function(*arguments, **named))
+        except Exception as error:
+            future.set_exception(error)
+        return future
+
+
+def call_handler(handler: Callable[[Job], object], job: Job) -> None:
+    """Raises only errors that can pass through the loop."""
+    try:
+        result = handler(job)
+        if inspect.iscoroutine(result):
+            result.close()
+            raise TypeError("the handler has returned a coroutine, which needs AsyncTidegate")
+    except StopIteration as error:
+        raise RuntimeError("the handler has raised StopIteration") from error
+    except (SystemExit, KeyboardInterrupt) as error:
+        raise Exit from error
 
 
 async def end_other_tasks() -> None:

@@ -9,7 +9,7 @@ import ssl
 import time
 import uuid
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple, TypeVar
 from urllib.parse import quote
 
@@ -49,6 +49,7 @@ class Call:
     header: Mapping[str, object] = field(default_factory=dict)
     # JSON, or bytes that are sent as they are.
     body: Any = None
+    answer_seconds: float = ANSWER_SECONDS
 
     def wait(self) -> float:
         """The seconds for which it asks the node to wait."""
@@ -84,6 +85,14 @@ def parse_servers(servers: str | Sequence[str]) -> list[str]:
     return [url.rstrip("/") for url in urls]
 
 
+def parse_token(given: object) -> str:
+    """A token from a file ends with a line break. The error does not show the secret, as that of httpx would."""
+    token = given.strip() if isinstance(given, str) else None
+    if token is None or not token.isascii() or not token.isprintable():
+        raise ValueError("a token is a text of printable ASCII characters")
+    return token
+
+
 class Transport:
     def __init__(
         self, servers: str | Sequence[str], token: TokenSource | None, timeout: float, verify: ssl.SSLContext | bool
@@ -95,7 +104,7 @@ class Transport:
         self._current = 0
 
         self._source = token
-        self._token = token if isinstance(token, str) else None
+        self._token = parse_token(token) if isinstance(token, str) else None
         self._renewing = asyncio.Lock()
         self._version = 0
         self._version_until = 0.0
@@ -115,6 +124,10 @@ class Transport:
     async def send(self, call: Call) -> Any:
         """Returns the body of the answer. Raises the last error if no attempt succeeds in time."""
         return await self._repeat(call, is_stream=False)
+
+    def hurried(self, seconds: float) -> Callable[[Call], Awaitable[Any]]:
+        """A `send` that goes on to the next server if one has not answered in this time."""
+        return lambda call: self.send(replace(call, answer_seconds=seconds))
 
     async def stream(self, call: Call) -> httpx.Response:
         """Returns an answer whose body is not read yet."""
@@ -164,8 +177,9 @@ class Transport:
         token = await self._current_token(end)
         place = self._current
         request = self._request(self._servers[place], call, headers, body, token)
+        seconds = min(end - time.monotonic(), call.answer_seconds + call.wait())
         try:
-            response = await self._exchange(request, is_stream, min(end - time.monotonic(), ANSWER_SECONDS + call.wait()))
+            response = await self._exchange(request, is_stream, seconds)
             return self._read(call, response, is_stream)
         except TidegateError as error:
             if error.problem.get("status", 503) >= 500 and place == self._current:
@@ -183,10 +197,7 @@ class Transport:
             async with asyncio.timeout(end - time.monotonic()), self._renewing:
                 if self._token is None:
                     token = source() if inspect.iscoroutinefunction(source) else await asyncio.to_thread(source)
-                    token = await token if inspect.isawaitable(token) else token
-                    if not isinstance(token, str) or not token.isascii() or not token.isprintable():
-                        raise TypeError("its result is not a token")
-                    self._token = token
+                    self._token = parse_token(await token if inspect.isawaitable(token) else token)
                 return self._token
         except Exception as error:
             raise TidegateError("token-failed", f"the function `token` has failed: {error!r}", retryable=True) from error

@@ -11,7 +11,7 @@ from typing import TypedDict
 from ._errors import Reject, RetryAfter, TidegateError
 from ._producer import Producer
 from ._records import Job, fields_of
-from ._transport import log, persist
+from ._transport import Transport, log, persist
 from .api import AsyncApi
 from .types import ReceiveRecords, SettleRecords
 
@@ -27,10 +27,14 @@ class WorkOptions(TypedDict, total=False):
     idle_timeout: float
 
 
+class Exit(Exception):
+    """It carries a `SystemExit` out of a handler's thread, as its cause. The work ends, and the job has no verdict."""
+
+
 class Worker:
     def __init__(
         self,
-        api: AsyncApi,
+        transport: Transport,
         producer: Producer,
         queue: str,
         handler: Callable[[Job], Awaitable[object]],
@@ -40,14 +44,15 @@ class Worker:
             raise TypeError(f"a worker has no option {', '.join(unknown)}")
         if options.get("concurrency", 1) < 1:
             raise ValueError("the concurrency is at least 1")
-        self._api = api
+        self._transport = transport
+        self._api = AsyncApi(transport.send)
         self._producer = producer
         self._queue = queue
         self._handler = handler
         self._options = options
         self._running: set[asyncio.Task[None]] = set()
         self._idle_since = time.monotonic()
-        self._failure: TidegateError | None = None
+        self._failure: Exception | None = None
 
     async def run(self) -> None:
         """When it is cancelled, the running handlers finish first."""
@@ -89,42 +94,53 @@ class Worker:
 
     async def _handle(self, job: Job, lease_seconds: float) -> None:
         keeping = asyncio.create_task(self._keep_lease(job, lease_seconds))
-        raised_before = self._producer.last_raised
         try:
             verdict = await self._judge(job)
-            # The results of a job are written before it is acknowledged. A failed one may be that of any running job.
-            await self._producer.confirm(raised_before)
             keeping.cancel()
-            await persist(lambda: self._api.settle_records(self._queue, verdict))
-        except TidegateError as error:
+            await self._settle(self._api, job, verdict)
+        except (TidegateError, Exit) as error:
             self._failure = self._failure or error
         finally:
             keeping.cancel()
             self._idle_since = time.monotonic()
 
     async def _judge(self, job: Job) -> SettleRecords:
+        raised_before = self._producer.last_raised
         try:
             await self._handler(job)
+            # The results of a job are written before it is acknowledged. A failed one may be that of any running job.
+            await self._producer.confirm(raised_before)
             return {"ack": [job.receipt]}
+        except Exit:
+            raise
         except Reject as error:
             return {"reject": [{"receipt": job.receipt, "error": reason_of(error)}]}
         except RetryAfter as error:
-            return {"nack": [{"receipt": job.receipt, "error": reason_of(error), "delay_ms": round(error.seconds * 1000)}]}
+            delay_ms = max(0, round(error.seconds * 1000))
+            return {"nack": [{"receipt": job.receipt, "error": reason_of(error), "delay_ms": delay_ms}]}
         except Exception as error:
             log.exception("job %s has failed in delivery %d", job.id, job.delivery)
             return {"nack": [{"receipt": job.receipt, "error": reason_of(error)}]}
 
     async def _keep_lease(self, job: Job, lease_seconds: float) -> None:
-        while True:
-            await asyncio.sleep(lease_seconds / 3)
-            try:
-                settled = await self._api.settle_records(self._queue, {"extend": [{"receipt": job.receipt}]})
-            except TidegateError as error:
-                log.warning("the lease of job %s is not extended: %s", job.id, error)
-                continue
-            if settled["results"][0]["outcome"] in ("lease-over", "lease-lost"):
-                log.warning("the lease of job %s has ended, so it may be delivered again", job.id)
-                return
+        api = AsyncApi(self._transport.hurried(lease_seconds / 4))
+        try:
+            while True:
+                await asyncio.sleep(lease_seconds / 3)
+                if await self._settle(api, job, {"extend": [{"receipt": job.receipt}]}) in ("lease-over", "lease-lost"):
+                    return log.warning("the lease of job %s has ended, so it may be delivered again", job.id)
+        except TidegateError as error:
+            log.warning("the lease of job %s is not extended: %s", job.id, error)
+
+    async def _settle(self, api: AsyncApi, job: Job, verdict: SettleRecords) -> str | None:
+        """Returns the outcome; `None` after an outage, which must not keep the worker from ending."""
+        try:
+            return (await api.settle_records(self._queue, verdict))["results"][0]["outcome"]
+        except TidegateError as error:
+            if not error.retryable:
+                raise
+            log.warning("job %s may be delivered again: %s", job.id, error)
+            return None
 
 
 def reason_of(error: Exception) -> str:

@@ -872,6 +872,7 @@ class PollGroup(TypedDict):
     max_wait_ms: NotRequired[int]
     paused: NotRequired[list["PausedPartition"]]
     seek: NotRequired[list["SeekPosition"]]
+    sends_heartbeats: NotRequired[bool]
     skip_expired: NotRequired[bool]
 
 

@@ -1,6 +1,6 @@
 // The cases of the client over HTTP, and of tokens with rules for records.
 
-import { LiveClient, type Options, Tidegate } from '../src/index.js';
+import { LiveClient, type Options, RetryAfter, Tidegate } from '../src/index.js';
 import { type Cases, equal, fails, type Fixture, next, range, values } from './tools.js';
 
 async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
@@ -42,6 +42,54 @@ export const overHttp: Cases = {
     equal(await stored(tg, topic), [0, 1, 3, 4]);
   },
 
+  async 'http: an awaited record hides no other error, and an unknown option fails alone'(fixture) {
+    const { tg, topic } = await filled(fixture, 0);
+    tg.produce('missing', 1);
+    await fails(Promise.resolve(tg.produce('missing', 2)), 'topic-not-found');
+    await fails(tg.flush(), 'topic-not-found');
+
+    tg.produce(topic, 1);
+    await fails(Promise.resolve(tg.produce(topic, 2, { delay: 1 } as object)), 'unknown-field');
+    await tg.close();
+    equal(await stored(tg, topic), [1]);
+  },
+
+  async 'http: a value that JSON would empty is refused'(fixture) {
+    const { tg, topic } = await filled(fixture, 0);
+    for (const value of [new ArrayBuffer(1), new Blob(['a']), new Map([[1, 2]]), Promise.resolve(1), NaN]) {
+      equal(await (async () => void (await tg.produce(topic, value)))().catch((error) => error.name), 'TypeError');
+    }
+  },
+
+  async 'http: a condition guards a partition'(fixture) {
+    const { tg, topic } = await filled(fixture, 1);
+    const write = (offset: number) =>
+      tg.transaction((transaction) => {
+        transaction.expect(topic, 0, offset);
+        for (const value of [7, 8]) transaction.produce(topic, value, { partition: 0 });
+      });
+    await fails(write(0), 'offset-mismatch');
+    await write(1);
+    equal(await stored(tg, topic), [0, 7, 8]);
+  },
+
+  async 'http: a signal and close end a loop at once'(fixture) {
+    const { tg, topic, options } = await filled(fixture, 3);
+    const stop = new AbortController();
+    const seen = [];
+    for await (const _ of tg.follow(topic, { start: 'earliest', signal: stop.signal })) seen.push(stop.abort());
+    for await (const _ of tg.consume(topic, options)) seen.push(await tg.close());
+    equal(seen.length, 2);
+  },
+
+  async 'http: a late record of a transaction, and a worker without a name, are errors'(fixture) {
+    const { tg, topic } = await filled(fixture, 0);
+    const ended = await tg.transaction((transaction) => transaction);
+    for (const call of [async () => ended.produce(topic, 1), () => tg.work('', () => {}).done]) {
+      equal(await call().catch((error) => error.name), 'TypeError');
+    }
+  },
+
   async 'http: only handled records are committed'(fixture) {
     const { tg, topic, options } = await filled(fixture, 5);
     for await (const record of tg.consume(topic, options)) if (record.value === 2) break;
@@ -66,13 +114,35 @@ export const overHttp: Cases = {
     const { tg, topic, options } = await filled(fixture, 2);
     const targets = ['missing', topic];
     for await (const batch of tg.batches(topic, { ...options, filter: 'value < 2' })) {
-      const committed = tg.transaction((transaction) => {
-        transaction.consume(batch);
+      const committed = tg.transaction(batch, (transaction) => {
         transaction.produce(targets.shift()!, 9, { partition: 0 });
       });
       await committed.catch((error) => equal(error.code, 'topic-not-found'));
     }
     equal(await stored(tg, topic), [0, 1, 9]);
+  },
+
+  async 'http: a failed transaction can be tried again'(fixture) {
+    const { tg, topic, options } = await filled(fixture, 1);
+    for await (const batch of tg.batches(topic, { ...options, filter: 'value < 1' })) {
+      await fails(tg.transaction(batch, (transaction) => transaction.produce('missing', 9)), 'topic-not-found');
+      await tg.transaction(batch, (transaction) => transaction.produce(topic, 9, { partition: 0 }));
+    }
+    equal(await stored(tg, topic), [0, 9]);
+  },
+
+  async 'http: a member that vanishes with a batch has only its session'(fixture) {
+    const { tg, topic } = await filled(fixture, 1);
+    let isCut = false;
+    const cut = client(fixture, { timeoutMs: 5_000, fetch: (url, init) => (isCut ? Promise.reject(new Error('cut')) : fetch(url, init)) });
+    for await (const _ of cut.consume(topic, { group: topic, session_timeout_ms: 1_000 })) {
+      isCut = true;
+      const others = tg.consume(topic, { group: topic, idleTimeoutMs: 15_000 });
+      equal((await others.next()).value?.value, 0);
+      isCut = false;
+      break;
+    }
+    await tg.close();
   },
 
   async 'http: a signal ends a loop that waits'(fixture) {
@@ -86,8 +156,13 @@ export const overHttp: Cases = {
     const { tg, topic } = await filled(fixture, 1);
     const path = { queue: topic };
     await tg.api.ensureQueue({ path, body: { topics: [topic] } });
-    await fails(tg.work(topic, () => void tg.produce('missing', 1)).done, 'topic-not-found');
-    equal((await tg.api.getQueue({ path })).status?.leased, 1);
+    const worker = tg.work(topic, (job) => {
+      if (job.delivery === 1) tg.produce('missing', 1);
+      else if (job.delivery === 2) throw new RetryAfter(-5);
+      else void worker.close();
+    });
+    await worker.done;
+    equal((await tg.api.getQueue({ path })).status?.totals.acknowledged, 1);
   },
 
   async 'http: both clients go on to the next server'(fixture) {

@@ -1,12 +1,13 @@
 // The client over HTTP.
 
 import type { Api } from './api.js';
+import { isRetryable } from './errors.js';
 import { Follower, type FollowOptions } from './follow.js';
 import { type Batch, GroupMember, type GroupOptions } from './group.js';
 import { type Options, type Settings, settle } from './options.js';
 import { type Delivery, Producer } from './producer.js';
 import { decode, encode, type Job, parsing, type RecordOptions, type TopicRecord } from './records.js';
-import { retry } from './retry.js';
+import { report, retry } from './retry.js';
 import { Transaction } from './transaction.js';
 import { apiOf } from './transport.js';
 import { type Handler, type Queue, Worker } from './worker.js';
@@ -19,6 +20,8 @@ export type WorkOptions = {
   /** The length of leases, in place of the queue's. */
   lease_ms?: number;
 };
+
+type Fill<T> = (transaction: Transaction) => T | Promise<T>;
 
 interface Reader<Item> {
   next(): Promise<Item | undefined>;
@@ -59,7 +62,7 @@ export class Tidegate {
   async *consume<Value = any>(topics: string | string[], options: GroupOptions): AsyncGenerator<TopicRecord<Value>, void> {
     for await (const batch of this.batches<Value>(topics, options)) {
       for (const record of batch.records) {
-        if (options.signal?.aborted) return;
+        if (options.signal?.aborted || batch.isClosed) return;
         if (batch.isLost) break;
         yield record;
         batch.handled++;
@@ -74,7 +77,12 @@ export class Tidegate {
 
   /** Reads all partitions without a group, and then waits for new records. */
   async *follow<Value = any>(topic: string, options: FollowOptions = {}): AsyncGenerator<TopicRecord<Value>, void> {
-    for await (const records of this.read(new Follower(this.settings, topic, options), options.signal)) yield* records;
+    for await (const records of this.read(new Follower(this.settings, topic, options), options.signal)) {
+      for (const record of records) {
+        if (options.signal?.aborted) return;
+        yield record;
+      }
+    }
   }
 
   /** Runs a handler for each job of a queue. Await `done` of the result, or its error is an unhandled rejection. */
@@ -86,8 +94,12 @@ export class Tidegate {
   }
 
   /** Commits what `fill` adds to the transaction, unless it throws. Returns its result. */
-  transaction<T>(fill: (transaction: Transaction) => T | Promise<T>): Promise<T> {
-    return Transaction.run(this.settings, this.api, async (transaction) => {
+  transaction<T>(fill: Fill<T>): Promise<T>;
+  /** Also commits a batch of a group. If the transaction fails, try another one, or the group gets the batch again. */
+  transaction<T>(batch: Batch, fill: Fill<T>): Promise<T>;
+  transaction<T>(first: Batch | Fill<T>, fill = first as Fill<T>): Promise<T> {
+    const batch = typeof first === 'function' ? undefined : first;
+    return Transaction.run(this.settings, this.api, batch, async (transaction) => {
       const result = await fill(transaction);
       await this.flush();
       return result;
@@ -135,8 +147,14 @@ export class Tidegate {
         return { records, lease_ms: received.lease_ms };
       },
 
-      async settle(body, signal) {
-        return (await retry(settings, signal, () => api.settleRecords({ path, body, signal }))).results[0]?.outcome;
+      async settle(body, signal, answerMs) {
+        try {
+          return (await api.settleRecords({ path, body, signal, answerMs })).results[0]?.outcome;
+        } catch (error) {
+          // An outage must not keep the worker from ending. The job comes again.
+          if (!isRetryable(error)) throw error;
+          report(settings, error);
+        }
       },
 
       // The results of a job are written before it is acknowledged.

@@ -39,6 +39,10 @@ export type Batch<Value = any> = {
   handled: number;
   /** Other members may have its partitions now, so it is not committed. */
   isLost: boolean;
+  /** A transaction has begun with it and has not committed. No poll may commit it without its results. */
+  lacksResults?: boolean;
+  /** The member is leaving, so the rest of it is for another one. */
+  isClosed?: boolean;
 };
 
 /** A batch that the program has. */
@@ -120,7 +124,7 @@ export class GroupMember {
     heartbeats.abort();
     this.held = undefined;
     this.cursor = batch.progress.cursor;
-    if (batch.isLost) await this.leave();
+    if (batch.isLost || batch.lacksResults) await this.leave();
 
     this.records = Date.now() - since < BATCH_MS ? Math.min(RECORDS_MAX, 4 * this.records) : Math.ceil(this.records / 2);
   }
@@ -129,7 +133,7 @@ export class GroupMember {
   private async poll(max_wait_ms: number): Promise<PollResponse | undefined> {
     const { group, filter, max_records = this.records } = this.options;
     const path = { group, member: this.id ?? (await this.join()) };
-    const body = { cursor: this.cursor, filter, max_records, max_wait_ms };
+    const body = { cursor: this.cursor, filter, max_records, max_wait_ms, sends_heartbeats: true };
     try {
       return await this.api.pollGroup({ path, body, signal: this.stop.signal, parse: parsing(this.settings) });
     } catch (error) {
@@ -163,7 +167,7 @@ export class GroupMember {
     while (!signal.aborted) {
       try {
         await sleep(this.heartbeatMs, signal);
-        await this.api.heartbeat({ path: { group, member }, body: { cursor }, signal });
+        await this.api.heartbeat({ path: { group, member }, body: { cursor }, signal, answerMs: this.heartbeatMs });
       } catch (error) {
         if (!signal.aborted) report(this.settings, error as TidegateError);
         if (hasCode(error, ...LOST_CODES)) return void (batch.isLost = true);
@@ -182,6 +186,7 @@ export class GroupMember {
   private async commitAndLeave(): Promise<void> {
     const { held } = this;
     let cursor = held ? undefined : this.cursor;
+    if (held) held.batch.isClosed = true;
     try {
       if (!held || held.batch.handled === 0 || held.batch.isLost) return;
       const { records, handled, progress } = held.batch;

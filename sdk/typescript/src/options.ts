@@ -46,7 +46,7 @@ export type Settings = ReturnType<typeof settle>;
 
 /** The servers of a cluster. Each is the part of a URL before `/v1`. */
 export class Servers {
-  private readonly all: string[];
+  readonly all: string[];
   private place = 0;
 
   constructor(servers: string | string[]) {

@@ -10,7 +10,15 @@ import type { ProduceResult } from './types.js';
 const BATCH_CHARACTERS = 900_000;
 const BATCH_RECORDS = 5_000;
 /** One record, or the size of a batch, can cause these. The other records are then sent without it. */
-const CODES_OF_RECORDS = ['record-rejected', 'record-too-large', 'body-too-large', 'partition-not-found', 'validation-failed'];
+const CODES_OF_RECORDS = [
+  'body-too-large',
+  'malformed-body',
+  'partition-not-found',
+  'record-rejected',
+  'record-too-large',
+  'unknown-field',
+  'validation-failed',
+];
 
 type Outcome = ProduceResult | Error;
 
@@ -20,13 +28,19 @@ class Pending {
   size = 0;
   /** The records whose outcome the program waits for. */
   readonly awaited = new Set<number>();
+  answered: Outcome[] = [];
   finish!: (outcomes: Outcome[]) => void;
   readonly outcomes = new Promise<Outcome[]>((resolve) => (this.finish = resolve));
+
+  /** The first error of a record that the program does not wait for. */
+  unseen(): Error | undefined {
+    return this.answered.find((outcome, index): outcome is Error => outcome instanceof Error && !this.awaited.has(index));
+  }
 }
 
 /** The outcome of one record. Await it to get the partition and the offset, or the error. */
 export class Delivery implements PromiseLike<ProduceResult> {
-  constructor(private readonly batch: Pending, private readonly index: number, private readonly unseen: Set<Error>) {}
+  constructor(private readonly batch: Pending, private readonly index: number) {}
 
   then<A = ProduceResult, B = never>(
     onWritten?: ((result: ProduceResult) => A | PromiseLike<A>) | null,
@@ -35,9 +49,8 @@ export class Delivery implements PromiseLike<ProduceResult> {
     this.batch.awaited.add(this.index);
     const result = this.batch.outcomes.then((outcomes) => {
       const outcome = outcomes[this.index]!;
-      if (!(outcome instanceof Error)) return outcome;
-      this.unseen.delete(outcome);
-      throw outcome;
+      if (outcome instanceof Error) throw outcome;
+      return outcome;
     });
     return result.then(onWritten, onFailed);
   }
@@ -52,10 +65,10 @@ export class Producer {
   private readonly waiting = new Map<string, Pending[]>();
   private readonly pending = new Set<Pending>();
   private size = 0;
-  /** The errors that no call has thrown yet. */
-  private readonly unseen = new Set<Error>();
-  /** The last of these that was thrown. The owner of its record may not know of it. */
-  private lastThrown?: Error;
+  /** The batches with errors that no call may have thrown yet. */
+  private readonly failed: Pending[] = [];
+  /** The last of their errors that was thrown. The owner of its record may not know of it. */
+  private lastThrown?: { error: Error };
   private isClosed = false;
 
   constructor(private readonly api: Api, private readonly sizeMax: number) {}
@@ -79,7 +92,7 @@ export class Producer {
 
     batch.size += record.length;
     this.size += record.length;
-    return new Delivery(batch, batch.records.push(record) - 1, this.unseen);
+    return new Delivery(batch, batch.records.push(record) - 1);
   }
 
   async flush(): Promise<void> {
@@ -92,7 +105,7 @@ export class Producer {
     const before = this.lastThrown;
     return async () => {
       await this.flush();
-      if (this.lastThrown !== before) throw this.lastThrown;
+      if (this.lastThrown !== before) throw this.lastThrown!.error;
     };
   }
 
@@ -102,10 +115,11 @@ export class Producer {
   }
 
   private throwUnseen(): void {
-    if (this.unseen.size === 0) return;
-    [this.lastThrown] = this.unseen;
-    this.unseen.clear();
-    throw this.lastThrown;
+    if (this.failed.length === 0) return;
+    const error = this.failed.splice(0).map((batch) => batch.unseen()).find(Boolean);
+    if (!error) return;
+    this.lastThrown = { error };
+    throw error;
   }
 
   private async sendAll(topic: string): Promise<void> {
@@ -116,11 +130,12 @@ export class Producer {
       const last = outcomes.at(-1);
       if (isRetryable(last)) outage = last;
 
-      for (const [index, outcome] of outcomes.entries()) {
-        if (!(outcome instanceof Error) || batch.awaited.has(index) || this.unseen.has(outcome)) continue;
-        this.unseen.add(outcome);
+      batch.answered = outcomes;
+      const unseen = batch.unseen();
+      if (unseen) {
+        this.failed.push(batch);
         // The program may make no further call.
-        console.error(`tidegate: records for ${topic} have failed: ${outcome.message}`);
+        console.error(`tidegate: records for ${topic} have failed: ${unseen.message}`);
       }
       this.size -= batch.size;
       this.pending.delete(batch);
@@ -136,10 +151,11 @@ export class Producer {
       if (results?.length === records.length) return results;
       throw Object.assign(new TidegateError('bad-answer', 'the answer lacks results'), { mayHaveEffect: true });
     } catch (error) {
-      if (records.length === 1 || !hasCode(error, ...CODES_OF_RECORDS)) return records.map(() => error as Error);
+      // The halves have new keys, so no attempt may have written them.
+      const canSplit = records.length > 1 && hasCode(error, ...CODES_OF_RECORDS) && !error.mayHaveEffect;
+      if (!canSplit) return records.map(() => error as Error);
     }
 
-    // A node that refuses a record writes none of its request, in any attempt.
     const half = records.length >> 1;
     return [...(await this.send(topic, records.slice(0, half))), ...(await this.send(topic, records.slice(half)))];
   }

@@ -54,6 +54,12 @@ function fromBase64(base64: string): Uint8Array {
   return bytes;
 }
 
+/** An `ArrayBuffer`, a `Blob`, a `Map` and a `Promise` have a tag, and JSON would have `{}` for them. */
+function isJson(value: any): boolean {
+  if (typeof value !== 'object') return Number.isFinite(value) || ['boolean', 'bigint'].includes(typeof value);
+  return !value[Symbol.toStringTag] || 'toJSON' in value;
+}
+
 /** Throws a `TypeError` if the value is no JSON. */
 export function encode({ stringify }: Settings, value: unknown, options?: RecordOptions): string {
   const { key, headers, ...rest } = options ?? {};
@@ -71,8 +77,8 @@ export function encode({ stringify }: Settings, value: unknown, options?: Record
   if (typeof value === 'string') record.text = value;
   else if (value instanceof Uint8Array) record.base64 = toBase64(value);
   else if (value === null) record.tombstone = true;
-  else if (['object', 'number', 'boolean', 'bigint'].includes(typeof value)) record.value = value;
-  else throw new TypeError(`a value cannot be ${typeof value}; null is a tombstone`);
+  else if (isJson(value)) record.value = value;
+  else throw new TypeError('the value is no JSON; bytes are a Uint8Array, and null is a tombstone');
   return stringify(record) ?? '';
 }
 

@@ -6,38 +6,40 @@ import type { Batch } from './group.js';
 import type { Settings } from './options.js';
 import { encode, type Job, type RecordOptions } from './records.js';
 
+/** Only a part with a condition has a partition. */
+type Part = { topic: string; partition?: number; expected_offset?: number; records: string[] };
+
 /** Records, and the input that has led to them. All is committed, or nothing. */
 export class Transaction {
-  private readonly records = new Map<string, string[]>();
+  private readonly parts: Part[] = [];
   private readonly jobs: Job[] = [];
-  private batch?: Batch;
 
-  private constructor(private readonly settings: Settings) {}
+  private constructor(private readonly settings: Settings, private readonly batch?: Batch) {}
 
   /** Commits what `fill` adds, unless that throws. */
-  static async run<T>(settings: Settings, api: Api, fill: (transaction: Transaction) => Promise<T>): Promise<T> {
-    const transaction = new Transaction(settings);
-    try {
-      const result = await fill(transaction);
-      await transaction.commit(api);
-      return result;
-    } catch (error) {
-      // No poll may commit the batch without its results.
-      if (transaction.batch) transaction.batch.isLost = true;
-      throw error;
-    }
+  static async run<T>(settings: Settings, api: Api, batch: Batch | undefined, fill: (transaction: Transaction) => Promise<T>): Promise<T> {
+    const transaction = new Transaction(settings, batch);
+    if (batch) batch.lacksResults = true;
+    const result = await fill(transaction);
+    await transaction.commit(api);
+    if (batch) batch.lacksResults = false;
+    return result;
+  }
+
+  /**
+   * Lets the transaction fail with `offset-mismatch` if the partition has a record at or after `offset`. Call it before you
+   * produce the records with that `partition`.
+   */
+  expect(topic: string, partition: number, offset: number): void {
+    this.parts.unshift({ topic, partition, expected_offset: offset, records: [] });
   }
 
   /** Adds a record, as `Tidegate.produce` does. */
   produce(topic: string, value: unknown, options?: RecordOptions): void {
-    const record = encode(this.settings, value, options);
-    if (!this.records.get(topic)?.push(record)) this.records.set(topic, [record]);
-  }
-
-  /** Commits a batch of a group with the records. If the transaction fails, the group gets the batch again. */
-  consume(batch: Batch): void {
-    if (this.batch) throw new TypeError('a transaction has one batch');
-    this.batch = batch;
+    let part = this.parts.find((it) => it.topic === topic && [undefined, options?.partition].includes(it.partition));
+    const record = encode(this.settings, value, part?.partition === undefined ? options : { ...options, partition: undefined });
+    if (!part) this.parts.push((part = { topic, records: [] }));
+    part.records.push(record);
   }
 
   /** Acknowledges a job of a queue with the records. */
@@ -48,9 +50,11 @@ export class Transaction {
 
   private async commit(api: Api): Promise<void> {
     const { batch, jobs } = this;
+    // A later addition then throws.
+    for (const list of [jobs, this.parts, ...this.parts.map((part) => part.records)]) Object.freeze(list);
     if (batch?.isLost) throw new TidegateError('unknown-member', 'the batch may belong to another member now');
 
-    const parts = [...this.records].map(([topic, records]) => `{"topic":${JSON.stringify(topic)},"records":[${records.join(',')}]}`);
+    const parts = this.parts.map(({ records, ...head }) => `${JSON.stringify(head).slice(0, -1)},"records":[${records.join(',')}]}`);
     const fields = [
       parts.length > 0 && `"produce":[${parts.join(',')}]`,
       batch && `"group":${JSON.stringify(batch.progress)}`,

@@ -15,6 +15,8 @@ export type CallOptions = {
   headers?: Record<string, string | number | undefined>;
   /** Reads the JSON of the answer, in place of `JSON.parse`. */
   parse?: (text: string) => unknown;
+  /** The call goes on to the next server if one has not answered in this time. The default is 35 seconds. */
+  answerMs?: number;
 };
 type Call = CallOptions & { path?: Record<string, string | number>; query?: Record<string, unknown>; body?: unknown };
 
@@ -50,7 +52,7 @@ export async function send(settings: Settings, operation: Operation, call: Call 
   for (let failures = 0; ; failures++) {
     signal.throwIfAborted();
     try {
-      const limitMs = Math.min(end - Date.now(), ANSWER_MS + waitMs);
+      const limitMs = Math.min(end - Date.now(), (call.answerMs ?? ANSWER_MS) + waitMs);
       return await attempt(settings, operation, { ...call, signal }, target, request, limitMs);
     } catch (error) {
       if (signal.aborted) throw signal.reason;
@@ -98,6 +100,8 @@ async function attempt(
   try {
     token ??= await abortable(tokens.renew(), stop.signal);
     const headers = { ...request.headers };
+    // Compressing costs more time than it saves between servers. A browser drops this header.
+    headers['accept-encoding'] ??= 'identity';
     if (token) headers.authorization ??= `Bearer ${token}`;
     if (Date.now() < metadata.until) headers['metadata-version'] = String(metadata.version);
 

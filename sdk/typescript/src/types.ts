@@ -1167,6 +1167,8 @@ export type PollGroup = {
   paused?: Array<PausedPartition>;
   /** Offsets at which the member goes on, instead of those in the cursor. The committed offset does not move back. */
   seek?: Array<SeekPosition>;
+  /** Whether the member sends heartbeats while it processes the records. If it dies then, others get its partitions after `session_timeout_ms`, and not only after `max_poll_interval_ms`. */
+  sends_heartbeats?: boolean;
   /** Whether to leave out the records whose header `tg-expires-at` has passed. */
   skip_expired?: boolean;
 };

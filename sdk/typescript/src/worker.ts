@@ -11,9 +11,9 @@ export type Handler<Job> = (job: Job, signal: AbortSignal) => unknown;
 export interface Queue<Job> {
   /** `stopping` aborts when no further job is wanted, and `ending` when the client is closed. */
   receive(most: number, key: string, stopping: AbortSignal, ending: AbortSignal): Promise<{ records: Job[]; lease_ms: number }>;
-  /** Returns the outcome of the one verdict. */
-  settle(verdicts: Verdicts, signal: AbortSignal): Promise<string | undefined>;
-  /** It is called before a handler. Its result is awaited before the verdict, and ends the worker if it fails. */
+  /** Returns the outcome of the one verdict, if it is known. */
+  settle(verdicts: Verdicts, signal: AbortSignal, answerMs?: number): Promise<string | undefined>;
+  /** It is called before a handler. Its result is awaited after the handler, and fails the job if it throws. */
   watch?(): () => Promise<void>;
 }
 
@@ -38,6 +38,7 @@ export class Worker<Job extends { receipt: string }> {
   private readonly stopping = new AbortController();
   /** It aborts when the client is closed. */
   private readonly ending = new AbortController();
+  private failure?: unknown;
 
   constructor(
     private readonly queue: Queue<Job>,
@@ -49,7 +50,7 @@ export class Worker<Job extends { receipt: string }> {
     this.done = this.run(concurrency).finally(onEnd);
   }
 
-  /** Takes no further records, and waits for the running handlers. */
+  /** Takes no further records, and waits for the running handlers. So a handler must not await it. */
   close(): Promise<void> {
     this.stopping.abort();
     return this.done;
@@ -70,17 +71,22 @@ export class Worker<Job extends { receipt: string }> {
         else await abortable(this.receive(concurrency - this.running.size), signal);
       }
     } catch (error) {
-      this.stopping.abort(error);
+      if (!signal.aborted) this.fail(error);
     }
     await Promise.all(this.running);
-    if (signal.reason instanceof TidegateError && !this.ending.signal.aborted) throw signal.reason;
+    if (this.failure && !this.ending.signal.aborted) throw this.failure;
+  }
+
+  private fail(error: unknown): void {
+    this.failure ??= error;
+    this.stopping.abort();
   }
 
   private async receive(most: number): Promise<void> {
     const { records, lease_ms } = await this.queue.receive(most, randomId(), this.stopping.signal, this.ending.signal);
     for (const job of records) {
       const work = this.stopping.signal.aborted ? this.settle({ release: [job.receipt] }) : this.handle(job, lease_ms);
-      const task: Promise<void> = work.then(() => {}, (error) => this.stopping.abort(error)).finally(() => this.running.delete(task));
+      const task: Promise<void> = work.then(() => {}, (error) => this.fail(error)).finally(() => this.running.delete(task));
       this.running.add(task);
     }
   }
@@ -97,17 +103,14 @@ export class Worker<Job extends { receipt: string }> {
     let verdicts: Verdicts = { ack: [receipt] };
     try {
       await this.handler(job, lease.signal);
+      await confirm?.();
     } catch (thrown) {
       const error = (thrown instanceof Error ? thrown.message : String(thrown)).slice(0, 128).replace(/[\ud800-\udfff]/gu, '?');
-      const delay_ms = thrown instanceof RetryAfter ? Math.round(thrown.delayMs) : undefined;
+      const delay_ms = thrown instanceof RetryAfter ? Math.max(0, Math.round(thrown.delayMs)) : undefined;
       verdicts = thrown instanceof Reject ? { reject: [{ receipt, error }] } : { nack: [{ receipt, error, delay_ms }] };
     }
-    try {
-      await confirm?.();
-    } finally {
-      hasReturned.abort();
-      this.ending.signal.removeEventListener('abort', abandon);
-    }
+    hasReturned.abort();
+    this.ending.signal.removeEventListener('abort', abandon);
     // A handler that has given up at the signal has not done its work.
     if (!lease.signal.aborted) await this.settle(verdicts);
   }
@@ -116,12 +119,12 @@ export class Worker<Job extends { receipt: string }> {
   private async keepLease(receipt: string, leaseMs: number, signal: AbortSignal): Promise<void> {
     for (;;) {
       await sleep(leaseMs / 3, signal);
-      const outcome = await this.settle({ extend: [{ receipt }] }, signal);
+      const outcome = await this.queue.settle({ extend: [{ receipt }] }, signal, leaseMs / 4);
       if (outcome === 'lease-over' || outcome === 'lease-lost') throw new TidegateError(outcome, 'the record is delivered again');
     }
   }
 
-  private settle(verdicts: Verdicts, signal = this.ending.signal): Promise<string | undefined> {
-    return this.queue.settle(verdicts, signal);
+  private settle(verdicts: Verdicts): Promise<string | undefined> {
+    return this.queue.settle(verdicts, this.ending.signal);
   }
 }

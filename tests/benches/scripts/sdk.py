@@ -29,8 +29,9 @@ def install(folder):
     (folder / "package.json").write_text("{}")
     run("npm", "install", "--no-audit", "--no-fund", "kafkajs@2.2.4", ROOT / "sdk/typescript")
     shutil.copy(HERE / "sdk_client.mjs", folder)
+    # Without -P, `import kafka` would find the script of that name.
     return {
-        "Python": ([folder / "venv/bin/python", HERE / "sdk_client.py"], "kafka-python"),
+        "Python": ([folder / "venv/bin/python", "-P", HERE / "sdk_client.py"], "kafka-python"),
         "TypeScript": (["node", folder / "sdk_client.mjs"], "kafkajs"),
     }
 

@@ -1,15 +1,18 @@
 """What the Python client does with one node. Usage: cases.py URL [unittest's arguments]"""
 
 import asyncio
+import contextlib
 import http.server
 import logging
 import os
 import signal
+import socket
 import subprocess
 import sys
 import threading
 import time
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 
 from tidegate import AsyncTidegate, Reject, RetryAfter, Tidegate, TidegateError
 
@@ -55,15 +58,77 @@ class Cases(unittest.TestCase):
                 self.tg.produce(self.name, value, **options)
         for servers in ["", "a:1,", "ftp://a", "http://me:secret@a"]:
             self.assertRaises(ValueError, Tidegate, servers)
+        self.assertRaises(ValueError, Tidegate, URL, token="two\nlines")
+        self.enterContext(Tidegate(URL, token="from a file\n", timeout=1)).api.get_topic(self.name)
+
+        with self.tg.transaction() as transaction:
+            pass
+        self.assertRaises(ValueError, transaction.produce, self.name, 1)
+
+    def test_a_result_does_not_block_its_loop(self):
+        async def write():
+            async with AsyncTidegate(URL) as tg:
+                self.assertRaises(RuntimeError, (await tg.produce(self.name, 1)).result)
+
+        asyncio.run(write())
 
     def test_a_bad_record_fails_alone(self):
         async def write():
             async with AsyncTidegate(URL) as tg:
                 for number in range(9):
-                    await tg.produce(self.name, number, partition=7 if number == 4 else 0)
+                    await tg.produce(self.name, number, **{4: {"partition": 7}, 6: {"timestamp": 1.5}}.get(number, {}))
 
         self.fails("partition-not-found", asyncio.run, write())
-        self.assertEqual(self.stored(), [0, 1, 2, 3, 5, 6, 7, 8])
+        self.assertEqual(self.stored(), [0, 1, 2, 3, 5, 7, 8])
+
+    def test_a_result_hides_no_other_error(self):
+        async def write():
+            async with AsyncTidegate(URL) as tg:
+                await tg.produce("missing", 1)
+                with contextlib.suppress(TidegateError):
+                    await (await tg.produce("missing", 2))
+
+        self.fails("topic-not-found", asyncio.run, write())
+
+    def test_a_break_hides_no_error(self):
+        self.fill(2)
+        for record in self.consume():
+            if record.value == 1:
+                break
+            self.tg.produce("missing", 1)
+        self.fails("topic-not-found", self.tg.flush)
+        self.assertEqual(len(list(self.consume())), 2)
+
+    def test_close_ends_the_loops(self):
+        self.fill(3)
+        has_begun = threading.Event()
+        follower = self.enterContext(ThreadPoolExecutor()).submit(
+            lambda: [has_begun.set() for record in self.tg.follow(self.name, start="earliest") if record.value == 2]
+        )
+        has_begun.wait()
+        self.assertEqual([(record.value, self.tg.close()) for record in self.consume()], [(0, None)])
+        self.assertEqual(len(follower.result(15)), 1)
+
+    def test_a_condition_guards_a_partition(self):
+        def write(offset):
+            with self.tg.transaction() as transaction:
+                transaction.expect(self.name, 0, offset)
+                transaction.produce(self.name, "first", partition=0)
+                transaction.produce(self.name, "second", partition=0)
+
+        self.fill(1)
+        self.fails("offset-mismatch", write, 0)
+        write(1)
+        self.assertEqual(self.stored(), [0, "first", "second"])
+
+    def test_a_silent_node_costs_no_membership(self):
+        self.fill(1)
+        silent = self.enterContext(socket.create_server(("127.0.0.1", 0)))
+        with Tidegate(f"{URL},127.0.0.1:{silent.getsockname()[1]}") as tg:
+            for _ in tg.consume(self.name, group=self.name, idle_timeout=0, session_timeout_ms=4_000, max_poll_interval_ms=60_000):
+                tg._client._transport.change_server()
+                time.sleep(5)
+                self.assertEqual(len(self.tg.api.get_group(self.name)["members"]), 1)
 
     def test_an_error_is_raised_once(self):
         self.fails("topic-not-found", self.tg.produce("missing", 1).result)
@@ -88,8 +153,7 @@ class Cases(unittest.TestCase):
                 self.tg.produce("missing", 1)
             else:
                 self.fails("topic-not-found", self.tg.flush)
-                with self.assertRaises(TidegateError):
-                    self.tg.close()
+                self.tg.close()
                 break
         self.tg = self.enterContext(Tidegate(URL))
         self.assertEqual(len(list(self.consume())), 3)
@@ -101,12 +165,20 @@ class Cases(unittest.TestCase):
         for batch in self.tg.batches(self.name, group=self.name, idle_timeout=0, filter="value < 2"):
             sizes.append(len(batch))
             try:
-                with self.tg.transaction() as transaction:
-                    transaction.consume(batch)
+                with self.tg.transaction(batch) as transaction:
                     transaction.produce(targets.pop(0), 9)
             except TidegateError as error:
                 self.assertEqual(error.code, "topic-not-found")
         self.assertEqual((sizes, self.stored()), ([2, 2], [0, 1, 9]))
+
+    def test_a_failed_transaction_can_be_tried_again(self):
+        self.fill(1)
+        for batch in self.tg.batches(self.name, group=self.name, idle_timeout=0, filter="value < 1"):
+            with contextlib.suppress(KeyError), self.tg.transaction(batch):
+                raise KeyError
+            with self.tg.transaction(batch) as transaction:
+                transaction.produce(self.name, 9)
+        self.assertEqual(self.stored(), [0, 9])
 
     def test_heartbeats_keep_a_slow_member(self):
         self.fill(1)
@@ -121,7 +193,8 @@ class Cases(unittest.TestCase):
         self.fill(3)
         self.tg.api.trim_partition(self.name, 0, {"before_offset": 4})
         gaps = []
-        offsets = [record.offset for record in self.tg.follow(self.name, cursor=cursor, idle_timeout=0, on_gap=gaps.append)]
+        note = lambda gap: (self.tg.flush(), gaps.append(gap))
+        offsets = [record.offset for record in self.tg.follow(self.name, cursor=cursor, idle_timeout=0, on_gap=note)]
         self.assertEqual((offsets, [(gap.from_offset, gap.to_offset) for gap in gaps]), ([4, 5], [(3, 4)]))
 
     def test_a_worker_extends_and_settles(self):
@@ -140,11 +213,23 @@ class Cases(unittest.TestCase):
         self.assertEqual(sorted(seen), [(0, 1), (1, 1), (2, 1), (2, 2), (3, 1), (3, 2)])
         self.assertEqual(self.tg.api.get_queue(self.name)["status"]["totals"]["acknowledged"], 3)
 
+    def test_odd_handlers_acknowledge_nothing(self):
+        async def later(_):
+            pass
+
+        self.fill(1)
+        self.tg.api.ensure_queue(self.name, {"topics": [self.name], "backoff": {"first_ms": 0}})
+        self.assertRaises(TypeError, self.tg.work, self.name, later, idle_timeout=1)
+        handlers = [later, lambda _: next(iter([])), lambda _: sys.exit(3)]
+        self.assertRaises(SystemExit, self.tg.work, self.name, lambda job: handlers[job.delivery - 1](job), idle_timeout=5)
+        self.assertEqual(self.tg.api.get_queue(self.name)["status"]["totals"]["acknowledged"], 0)
+
     def test_a_job_is_not_acknowledged_without_its_result(self):
         self.fill(1)
-        self.tg.api.ensure_queue(self.name, {"topics": [self.name]})
-        self.fails("topic-not-found", lambda: self.tg.work(self.name, lambda _: self.tg.produce("missing", 1), idle_timeout=2))
-        self.assertEqual(self.tg.api.get_queue(self.name)["status"]["leased"], 1)
+        self.tg.api.ensure_queue(self.name, {"topics": [self.name], "filter": "value == 0", "backoff": {"first_ms": 0}})
+        topics = ["missing", self.name]
+        self.tg.work(self.name, lambda job: self.tg.produce(topics[job.delivery - 1], 1), idle_timeout=1)
+        self.assertEqual(self.stored(), [0, 1])
 
     def test_a_proxy_has_a_clear_error(self):
         requests = []
@@ -167,9 +252,18 @@ class Cases(unittest.TestCase):
             tg.api.get_topic(self.name)
 
     def test_a_program_that_ends_loses_nothing(self):
-        program = f"import tidegate\ntg = tidegate.Tidegate({URL!r})\nfor n in range(9000): tg.produce({self.name!r}, n)"
+        by_name = URL.replace("127.0.0.1", "localhost")
+        program = f"import tidegate, time\ntg = tidegate.Tidegate({by_name!r}, token=lambda: (time.sleep(0.5), 'any')[1])\nfor n in range(9000): tg.produce({self.name!r}, n)"
         subprocess.run([sys.executable, "-c", program], check=True)
         self.assertEqual(self.stored(), list(range(9000)))
+
+    def test_a_killed_member_has_only_its_session(self):
+        self.fill(1)
+        program = f"""import os, tidegate
+for _ in tidegate.Tidegate({URL!r}).consume({self.name!r}, group={self.name!r}, session_timeout_ms=1000): os._exit(0)"""
+        subprocess.run([sys.executable, "-c", program], check=True)
+        records = self.tg.consume(self.name, group=self.name, idle_timeout=15)
+        self.assertEqual(next(records).value, 0)
 
     def test_ctrl_c_leaves_the_group(self):
         self.fill(2)

@@ -31,8 +31,7 @@ async function follow() {
 
 async function copy() {
   for await (const batch of tg.batches(name, { group: `${name}-copier` })) {
-    await tg.transaction((transaction) => {
-      transaction.consume(batch);
+    await tg.transaction(batch, (transaction) => {
       for (const { value, key } of batch.records) transaction.produce(`${name}-copy`, value, { key });
     });
   }

@@ -67,8 +67,7 @@ def blocking():
 
     def copy():
         for batch in tg.batches(NAME, group=f"{NAME}-copier"):
-            with tg.transaction() as transaction:
-                transaction.consume(batch)
+            with tg.transaction(batch) as transaction:
                 for record in batch:
                     transaction.produce(f"{NAME}-copy", record.value, key=record.key)
 
@@ -110,8 +109,7 @@ async def concurrent():
 
     async def copy():
         async for batch in tg.batches(NAME, group=f"{NAME}-copier"):
-            async with tg.transaction() as transaction:
-                transaction.consume(batch)
+            async with tg.transaction(batch) as transaction:
                 for record in batch:
                     transaction.produce(f"{NAME}-copy", record.value, key=record.key)
 

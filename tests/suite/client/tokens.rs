@@ -196,6 +196,28 @@ async fn refusals_are_final() {
     assert_eq!((code(&client.describe_cluster().await.unwrap_err()), count(&minted)), (("forbidden", false), 1));
 }
 
+#[tokio::test]
+async fn a_waiting_member_outlives_its_tokens() {
+    let site = Secured::start().await;
+    let (client, minted) = site.refreshing(&site.admin_key, SHORT, false);
+    let mut member = client.group_consumer("g").topic("t").build();
+    member.poll(Duration::ZERO).await.unwrap();
+
+    let write = async {
+        let before = count(&minted);
+        while count(&minted) < before + 2 {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        site.write(0).await;
+        std::future::pending().await
+    };
+    let polled = tokio::select! {
+        polled = member.poll(LONG) => polled,
+        never = write => never,
+    };
+    assert_eq!(polled.unwrap().records.len(), 1);
+}
+
 /// One socket outlives several tokens. After a revocation the follower opens another one. No record is lost or
 /// repeated.
 #[tokio::test]

@@ -23,7 +23,7 @@ const TRANSLATED: [(&str, &str); 2] =
     [("README.md", "README.zh-CN.md"), ("docs/guide/getting-started.md", "docs/guide/getting-started.zh-CN.md")];
 
 /// All blocks that are not run, with their page and the reason.
-const NOT_RUN: [(&str, &str); 15] = [
+const NOT_RUN: [(&str, &str); 20] = [
     ("README.md", "it builds and starts a node"),
     ("README.md", "it reads until it is stopped"),
     ("README.md", "it belongs to the loops above"),
@@ -35,7 +35,12 @@ const NOT_RUN: [(&str, &str); 15] = [
     ("docs/guide/deploy.md", "it installs a service"),
     ("docs/guide/getting-started.md", "it builds and starts a node"),
     ("docs/guide/getting-started.md", "it kills a node by its process id"),
+    ("docs/guide/go.md", "`make test-outside` does these steps"),
+    ("docs/guide/go.md", "`make test-outside` does these steps"),
+    ("docs/guide/go.md", "`make test-outside` does these steps"),
     ("docs/guide/groups.md", "it reads until it is stopped"),
+    ("docs/guide/java.md", "`make test-outside` does these steps"),
+    ("docs/guide/java.md", "`make test-outside` does these steps"),
     ("docs/guide/move-from-kafka.md", "it needs a Kafka cluster"),
     ("docs/guide/move-from-kafka.md", "it needs a Kafka cluster"),
     ("docs/guide/operate.md", "it starts a node in the foreground"),

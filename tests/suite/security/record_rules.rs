@@ -176,6 +176,47 @@ fn pages_have_their_own_idempotency_keys() {
     assert_eq!(keys, json!(["ann", "ben", "ann", "ben"]));
 }
 
+fn writer_with(node: &Guarded, writes: &Value) -> Caller {
+    node.admin.mint(&json!({"scope": {"actions": ["write"], "topics": [{"name": "t"}], "writes": writes}})).unwrap()
+}
+
+#[test]
+fn a_retry_is_recognised_after_partitions_were_added() {
+    let node = node_with(&["t"], &[]);
+    let ann = writer_with(&node, &json!({"key": "ann"}));
+    let request =
+        || Request::json("/v1/topics/t/records", r#"{"records":[{"value":1}]}"#).header("idempotency-key", "1");
+
+    let first = ann.send(request()).unwrap();
+    node.admin.must("PATCH", TOPIC, &json!({"partitions": 7})).unwrap();
+    assert_eq!(ann.send(request()).unwrap().json()["results"], first.json()["results"]);
+}
+
+/// The request has 120 KB, and its records would have 160 MB.
+#[test]
+fn added_headers_cannot_fill_the_memory() {
+    let node = node_with(&["t"], &[]);
+    let long = "🌊".repeat(254);
+    let headers = Value::from_iter((0..8).map(|number| (format!("{long}{number}"), long.clone())));
+    let records = json!({"records": vec![json!({"value": 1}); 10_000]});
+
+    let refusal =
+        writer_with(&node, &json!({"headers": headers})).call("POST", "/v1/topics/t/records", &records).unwrap();
+    assert_eq!(refusal.code(), "body-too-large");
+}
+
+#[test]
+fn a_record_that_takes_too_long_stops_no_reader() {
+    let node = node_with(&["t"], &[]);
+    let records = json!({"records": [{"value": vec![1; 5_000]}, {"value": [2]}]});
+    node.admin.must("POST", "/v1/topics/t/records", &records).unwrap();
+
+    let filter = "value.exists(a, value.exists(b, a + b == 4))";
+    let scope = json!({"actions": ["read"], "topics": [{"name": "t"}], "filter": filter});
+    let export = node.admin.mint(&json!({"scope": scope})).unwrap().call("GET", "/v1/topics/t/export.ndjson", &NULL);
+    assert_eq!(export.unwrap().json()["value"], json!([2]));
+}
+
 #[test]
 fn a_token_works_only_on_queues_with_its_filter() {
     let (node, ann) = chat();
@@ -225,8 +266,11 @@ fn invalid_rules_are_refused() {
         ("writes", json!({})),
         ("writes", json!({"key": "a", "key_prefix": "a"})),
         ("writes", json!({"headers": {"a": "x".repeat(256)}})),
+        ("writes", json!({"headers": {"author": "ann", "Author": "ben"}})),
+        ("actions", json!(["read", "alter_configs"])),
     ] {
-        let body = json!({"scope": {"actions": ["read"], field: rule}});
+        let mut body = json!({"scope": {"actions": ["read"], "filter": "true"}});
+        body["scope"][field] = rule;
         let refusal = node.admin.call("POST", "/v1/security/tokens", &body).unwrap().json();
         assert_eq!(refusal["errors"][0]["pointer"], format!("/scope/{field}"), "{refusal}");
     }

@@ -52,6 +52,10 @@ with_filter_fields! {
         /// Whether all records before the cursor are processed: the group then commits their offsets.
         #[schema(nullable = false, default = true)]
         ack: Option<bool>,
+        /// Whether the member sends heartbeats while it processes the records. If it dies then, others get its
+        /// partitions after `session_timeout_ms`, and not only after `max_poll_interval_ms`.
+        #[schema(nullable = false, default = false)]
+        sends_heartbeats: Option<bool>,
         /// Offsets at which the member goes on, instead of those in the cursor. The committed offset does not move
         /// back.
         #[schema(nullable = false, max_items = 10_000)]
@@ -244,6 +248,7 @@ impl PollGroup {
         let paused = paused.iter().enumerate().map(|(index, at)| at.parse(&format!("/paused/{index}")));
         Ok(GroupPoll {
             acknowledges: self.ack.unwrap_or(true),
+            sends_heartbeats: self.sends_heartbeats.unwrap_or(false),
             seek: seek.collect::<Result<_, _>>()?,
             paused: paused.collect::<Result<_, _>>()?,
             limits,

@@ -1,6 +1,6 @@
 //! The JSON of tokens, scopes and rates in requests, and what the routes of accounts share.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU64;
 use std::time::Duration;
 
@@ -116,6 +116,9 @@ impl TokenWrites {
             return invalid("too-long", "each text has at most 255 characters");
         }
         require_range("/scope/writes/headers", headers.len(), 0, HEADERS_MAX)?;
+        if BTreeSet::from_iter(headers.keys().map(|name| name.to_ascii_lowercase())).len() < headers.len() {
+            return invalid("duplicate", "two names of headers differ only in their case");
+        }
 
         match (key.map(NamePattern::Name), key_prefix.map(NamePattern::Prefix)) {
             (Some(_), Some(_)) => invalid("at-most-one-of", "give either key or key_prefix"),
@@ -143,7 +146,16 @@ impl TokenScope {
         let writes = self.writes.map(TokenWrites::read).transpose()?;
         let compiled = filter.as_deref().map(Expression::compile).transpose();
         compiled.map_err(|detail| ApiError::invalid("/scope/filter", "invalid-expression", detail))?;
-        Ok(security::Scope { actions, topics, groups, transactional_ids, cluster, writes, filter })
+
+        let scope = security::Scope { actions, topics, groups, transactional_ids, cluster, writes, filter };
+        // Each other operation acts on the records of all.
+        let is_for_records =
+            |action: &Operation| matches!(action, Operation::Read | Operation::Write | Operation::Describe);
+        if scope.binds_records() && !scope.actions.iter().all(is_for_records) {
+            let detail = "a scope with writes or filter has only the actions read, write and describe";
+            return Err(ApiError::invalid("/scope/actions", "not-allowed", detail));
+        }
+        Ok(scope)
     }
 }
 

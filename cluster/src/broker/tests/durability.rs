@@ -147,7 +147,8 @@ async fn an_idle_member_gets_records_only_after_a_sync() {
 
     node.disk.set_plan(FaultPlan { sync_delay: Duration::MAX, ..FaultPlan::default() });
     let limits = FetchLimits { max_bytes: 1 << 20, min_bytes: 1, max_wait: LONG, max_offsets: None };
-    let request = GroupPoll { acknowledges: false, seek: Vec::new(), paused: BTreeSet::new(), limits };
+    let request =
+        GroupPoll { acknowledges: false, sends_heartbeats: false, seek: Vec::new(), paused: BTreeSet::new(), limits };
     let mut poll = Box::pin(node.gateway.poll_group(&group, &member, &cursor, &request));
     let early = tokio::time::timeout(Duration::from_millis(300), &mut poll).await;
     node.disk.set_plan(FaultPlan::default());

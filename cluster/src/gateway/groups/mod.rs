@@ -49,6 +49,8 @@ pub enum GroupStart {
 pub struct GroupPoll {
     /// Whether all records before the cursor are processed, so that the group commits their offsets.
     pub acknowledges: bool,
+    /// Whether the member sends heartbeats while it processes the records, so that it needs only its session timeout.
+    pub sends_heartbeats: bool,
     /// Offsets at which partitions go on, instead of those in the cursor.
     pub seek: Vec<(TopicPartition, Offset)>,
     /// Partitions of which no records are returned.
@@ -126,7 +128,8 @@ impl Gateway {
         max_wait: Duration,
     ) -> Result<GroupMember, Error> {
         let limits = FetchLimits { max_bytes: 0, min_bytes: usize::MAX, max_wait, max_offsets: None };
-        let poll = GroupPoll { acknowledges, seek: Vec::new(), paused: BTreeSet::new(), limits };
+        let poll =
+            GroupPoll { acknowledges, sends_heartbeats: true, seek: Vec::new(), paused: BTreeSet::new(), limits };
         Ok(self.call(group, member, cursor, &poll).await?.0)
     }
 
@@ -294,14 +297,16 @@ impl Gateway {
                 }
                 fetched = read(&mut log, FetchLimits { max_wait, ..limits }) => fetched?,
             };
-            if fetched.iter().any(|fetched| !fetched.batches.is_empty()) {
+            let has_records = fetched.iter().any(|fetched| !fetched.batches.is_empty());
+            if has_records && !poll.sends_heartbeats {
                 guard.allow_processing(idle_at).await?;
             }
             // The node may have lost its standing during the wait, and the caller a right.
             self.confirm().await?;
             self.authorize_member(group, now.assignment.iter().map(|at| at.partition.topic.as_str()))?;
             now.note_gaps(&fetched, &self.metadata().image);
-            guard.call = None;
+            // A call that the guard ends has its session timeout run from now, without the rest of the wait.
+            guard.call.take_if(|_| !(has_records && poll.sends_heartbeats));
             return Ok((now, fetched));
         }
     }

@@ -418,14 +418,15 @@ impl<'g> Produce<'g> {
         {
             self.note(limit_error(&exceeded));
         }
-        if self.divisible_records().is_some() {
-            self.check_divided(place, before)?;
+        if self.divisible_records().is_some() || self.identity.is_some() {
+            self.check_growth(place, before)?;
         }
         Ok(timestamp.millis())
     }
 
-    /// Checks the sizes of a request that may be divided after a record was added to a batch that had `before` bytes.
-    fn check_divided(&mut self, place: usize, before: usize) -> Result<(), ProduceError> {
+    /// Checks the sizes after a record was added to a batch that had `before` bytes. It is for requests whose body does
+    /// not bound them: those that may be divided, and those to which a token's rule adds.
+    fn check_growth(&mut self, place: usize, before: usize) -> Result<(), ProduceError> {
         let bytes = self.parts[place].set.bytes();
         // Small records, and headers that each record repeats, take far more memory than in the request.
         self.encoded_bytes += bytes.saturating_sub(before);
@@ -435,7 +436,7 @@ impl<'g> Produce<'g> {
         }
         let actual = BATCH_HEADER_BYTES + bytes;
         let limit = self.rules.batch_bytes_max;
-        if actual > limit {
+        if actual > limit && self.divisible_records().is_some() {
             // The record has a batch of its own.
             self.refusal.get_or_insert(ProduceError::TooLarge { index: Some(self.record_count), actual, limit });
         }

@@ -98,7 +98,7 @@ impl Gateway {
         let first_used = if earlier.is_empty() {
             None
         } else {
-            Box::pin(self.find_key(&topic, &earlier, key, options.piece)).await?
+            Box::pin(self.find_key(&topic, &earlier, &self.own_key(key), options.piece)).await?
         };
         options.routing = Some(KeyRouting { known, used: first_used.unwrap_or(known) });
         Ok(options)

@@ -1,6 +1,5 @@
 //! Random histories of producers, workers, operators, clocks and failovers. `PROPTEST_CASES` sets their number.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
@@ -471,7 +470,7 @@ impl World {
 
 fn open_records(state: &State) -> BTreeSet<Address> {
     let waiting = state.lanes.backlogs().flat_map(|(_, backlog)| backlog.iter()).map(|record| record.address);
-    let delayed = state.timers.iter().map(|Reverse(timer)| timer.address());
+    let delayed = state.timers.iter().map(|timer| timer.address());
     waiting.chain(delayed).chain(state.tried.keys().copied()).collect()
 }
 
@@ -479,7 +478,8 @@ fn open_records(state: &State) -> BTreeSet<Address> {
 fn described(state: &State) -> String {
     let State { sources, lanes, timers, tried, leases, locks, next_lease, next_serial, totals, .. } = state;
     let backlogs = Vec::from_iter(lanes.backlogs().map(|(id, backlog)| (id, Vec::from_iter(backlog.iter()))));
-    let timers = timers.clone().into_sorted_vec();
+    let mut timers = Vec::from_iter(timers.iter());
+    timers.sort_unstable();
     let requests = BTreeMap::from_iter(&state.lease_of_request);
     format!(
         "{:?}",

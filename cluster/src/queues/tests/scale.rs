@@ -52,7 +52,18 @@ fn delayed_records_are_small_and_survive_a_failover() {
     let stored = checkpoint(queue.state());
     assert!(stored.iter().all(|piece| piece.len() < 1 << 20));
     let mut queue = Queue::new(replayed(&stored), queue.rules, queue.limits, queue.now, 0);
-    assert!(queue.state().timers.capacity() * size_of::<terms::Timer>() <= 64 * 1_000_000);
+    let blocks = Vec::from_iter(queue.state().timers.capacities().map(|timers| timers * size_of::<terms::Timer>()));
+    assert!(blocks.iter().sum::<usize>() <= 64 * 1_000_000 && blocks.iter().all(|bytes| *bytes < 4 << 20));
+
+    // Small heaps give the same order.
+    let mut all = Vec::from_iter(queue.state().timers.iter().step_by(5_003));
+    let mut small = timers::Timers::<4>::default();
+    all.iter().for_each(|timer| small.push(*timer));
+    small.retain(|timer| timer.offset.get() % 3 > 0);
+    all.retain(|timer| timer.offset.get() % 3 > 0);
+    all.sort_unstable();
+    assert_eq!((small.first(), small.pop_if(|_| false)), (Some(all[0]), None));
+    assert_eq!(Vec::from_iter(std::iter::from_fn(|| small.pop_if(|_| true))), all);
 
     for at in (MILLION - 1_000..MILLION).rev() {
         assert_eq!(queue.next_check(), Some(queue.now.instant + Duration::from_millis(1)));

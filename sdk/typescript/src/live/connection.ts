@@ -92,13 +92,14 @@ export class Connection {
       socket.close(1000);
     }
     if (error instanceof SocketError && error.retryable) {
-      if (socket) this.settings.servers.skip(this.server);
+      const { servers } = this.settings;
+      if (socket && error.closeCode !== UNAUTHENTICATED) servers.skip(this.server);
       if (ready && performance.now() - ready.at >= STABLE_MS) this.failures = 0;
       const leastMs = ready?.afterMs ?? (error.closeCode === OVERLOADED.code ? OVERLOADED.waitMs : 0);
       this.backoff = setTimeout(() => {
         this.backoff = undefined;
         this.flush();
-      }, leastMs * (1 + Math.random() / 2) + backoffMs(this.settings, this.failures++));
+      }, leastMs * (1 + Math.random() / 2) + backoffMs(this.settings, Math.floor(this.failures++ / servers.all.length)));
       report(this.settings, error);
     } else {
       this.ended ??= error;
