@@ -55,8 +55,9 @@ dist: setup ## Build the binary that is installed elsewhere: small, and slow to 
 	$(CARGO) build --profile dist --locked -p tidegate-server --bin tidegate
 	@ls -lh $(dir $(BIN))dist/tidegate
 
-demo: harness ## Replay real flights through a node and check that they come out the same (DATA=path/to/flights.csv.zip for all 336,776)
-	@exec $(BIN)/harness demo $(DATA)
+demo: node ## Open the flight board, which needs Java and Maven; without them, the chat
+	@example=chat; command -v javac > /dev/null && command -v mvn > /dev/null && example=flight-board; \
+		TIDEGATE=$(BIN)/tidegate exec examples/$$example/run
 
 test: test/$(or $(WHAT),all) ## Run the tests, and list those that were skipped (ARGS=a filter; WHAT=console for the browser tests alone)
 
@@ -68,7 +69,7 @@ test-suite: setup-test ## Run tests of the whole system on a node without optimi
 	@tests/cargo build --workspace --bin tidegate
 	@RUST_MIN_STACK=33554432 TIDEGATE=$(TEST_BIN)/tidegate tests/run --suite $(ARGS)
 
-test-outside: setup-test node ## Run what needs large downloads (ARGS="kafka previous-build generated-clients kafka-suites kafka-clients kafka-shares kafka-engines stream-clients identity-providers autobahn")
+test-outside: setup-test node ## Run what needs large downloads (ARGS="kafka previous-build generated-clients examples kafka-suites kafka-clients kafka-shares kafka-engines stream-clients identity-providers autobahn")
 	@tests/outside/run $(ARGS)
 
 verify: setup-test ## Everything a reviewer checks, read-only: format, lints, tests, documentation, licences
@@ -159,6 +160,10 @@ bench/queues: benches ## Measure workers beside Kafka's share groups and NATS Je
 
 bench/sdk: setup-test node ## Measure the clients in Python and TypeScript beside kafka-python and kafkajs (ARGS="--rounds 5")
 	@$(WITH_NODEJS) tests/benches/scripts/sdk.py $(BIN)/tidegate $(ARGS)
+
+bench/pipelines: node ## Measure the flight board and the CDC example beside Kafka (ARGS="--rounds 3")
+	@.ci/setup kafka examples
+	@exec tests/benches/scripts/pipelines.py $(BIN)/tidegate $(ARGS)
 
 bench/commits: node ## Measure transactions beside Kafka and a plain produce (ROUNDS=3; ARGS=--alone leaves Kafka out)
 	@.ci/setup kafka

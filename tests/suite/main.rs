@@ -9,6 +9,7 @@ mod cluster;
 mod contract;
 mod deploy;
 mod disk;
+mod examples;
 mod groups;
 mod guide;
 mod kafka;

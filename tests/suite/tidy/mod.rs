@@ -289,12 +289,15 @@ fn documents_name_what_exists() {
         "web-console/README.md".into(),
         "openapi/README.md".into(),
         "findings/README.md".into(),
+        "examples/README.md".into(),
     ];
     for folder in ["docs", "docs/guide", "docs/decisions"] {
         let files =
             fs::read_dir(root().join(folder)).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
         documents.extend(files.filter(|name| name.ends_with(".md")).map(|name| format!("{folder}/{name}")));
     }
+    let examples = fs::read_dir(root().join("examples")).unwrap().map(|entry| entry.unwrap().path().join("README.md"));
+    documents.extend(examples.filter(|path| path.exists()).map(|path| path.display().to_string()));
     for document in documents {
         let path = root().join(&document);
         let read = |target: &str| {

@@ -4,12 +4,10 @@
 
 mod chaos;
 mod churn;
-mod demo;
 mod faults;
 mod faulty_node;
 mod settings;
 
-use std::path::Path;
 use std::process::ExitCode;
 
 fn main() -> anyhow::Result<ExitCode> {
@@ -17,10 +15,9 @@ fn main() -> anyhow::Result<ExitCode> {
     let has_passed = match arguments.next().as_deref() {
         Some("chaos") => chaos::run()?,
         Some("churn") => churn::run()?,
-        Some("demo") => demo::run(arguments.next().as_deref().map(Path::new))?,
         Some("faults") => faults::run(arguments.collect()).map(|()| true)?,
         Some("faulty-node") => faulty_node::run().map(|()| true)?,
-        _ => anyhow::bail!("usage: harness chaos | churn | demo [FLIGHTS] | faults [RUN]… | faulty-node"),
+        _ => anyhow::bail!("usage: harness chaos | churn | faults [RUN]… | faulty-node"),
     };
     Ok(if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
