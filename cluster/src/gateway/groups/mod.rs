@@ -49,7 +49,8 @@ pub enum GroupStart {
 pub struct GroupPoll {
     /// Whether all records before the cursor are processed, so that the group commits their offsets.
     pub acknowledges: bool,
-    /// Whether the member sends heartbeats while it processes the records, so that it needs only its session timeout.
+    /// Whether the member sends heartbeats while it processes the records. The call then ends like a disconnect: the
+    /// session timeout runs from its answer.
     pub sends_heartbeats: bool,
     /// Offsets at which partitions go on, instead of those in the cursor.
     pub seek: Vec<(TopicPartition, Offset)>,
@@ -129,7 +130,7 @@ impl Gateway {
     ) -> Result<GroupMember, Error> {
         let limits = FetchLimits { max_bytes: 0, min_bytes: usize::MAX, max_wait, max_offsets: None };
         let poll =
-            GroupPoll { acknowledges, sends_heartbeats: true, seek: Vec::new(), paused: BTreeSet::new(), limits };
+            GroupPoll { acknowledges, sends_heartbeats: false, seek: Vec::new(), paused: BTreeSet::new(), limits };
         Ok(self.call(group, member, cursor, &poll).await?.0)
     }
 
@@ -297,16 +298,14 @@ impl Gateway {
                 }
                 fetched = read(&mut log, FetchLimits { max_wait, ..limits }) => fetched?,
             };
-            let has_records = fetched.iter().any(|fetched| !fetched.batches.is_empty());
-            if has_records && !poll.sends_heartbeats {
+            if !poll.sends_heartbeats && fetched.iter().any(|fetched| !fetched.batches.is_empty()) {
                 guard.allow_processing(idle_at).await?;
             }
             // The node may have lost its standing during the wait, and the caller a right.
             self.confirm().await?;
             self.authorize_member(group, now.assignment.iter().map(|at| at.partition.topic.as_str()))?;
             now.note_gaps(&fetched, &self.metadata().image);
-            // A call that the guard ends has its session timeout run from now, without the rest of the wait.
-            guard.call.take_if(|_| !(has_records && poll.sends_heartbeats));
+            guard.call.take_if(|_| !poll.sends_heartbeats);
             return Ok((now, fetched));
         }
     }
