@@ -64,9 +64,11 @@ def main(on):
     read_model = on.python("read-model", "read_model.py", cluster.urls, database)
     entries = lambda: sum(count for _, _, count in balances_in(database))
     if not on.options.check:
+        print(f"The read model is {database}")
         on.in_background(request_transfers, tg, itertools.count(), 10)
         return on.stay(lambda: f"{entries()} entries; balances: {[balance for _, balance, _ in balances_in(database)]}")
 
+    tg.produce("transfers", {"id": -1, "from": 1, "to": 2, "amount": "not a number"})
     requests = on.in_background(request_transfers, tg, range(CHECKED_TRANSFERS), 150)
     for step, victim in enumerate([read_model, *tellers, *cluster.nodes, read_model], 1):
         on.until("more entries", lambda: entries() > 200 * step)

@@ -25,6 +25,10 @@ class Ledger:
                     self.balances[record["value"]["account"]] += record["value"]["amount"]
 
 
+def is_transfer(value):
+    return isinstance(value, dict) and all(type(value.get(field)) is int for field in ["id", "from", "to", "amount"])
+
+
 def book(transaction, transfers, ledger):
     # If another teller has written where this one has read, the balances are stale, and the transaction fails.
     for partition in {transfer["from"] % PARTITIONS for transfer in transfers}:
@@ -33,7 +37,7 @@ def book(transaction, transfers, ledger):
     balances = ledger.balances.copy()
     for transfer in transfers:
         amount = transfer["amount"]
-        if 0 < amount <= balances[transfer["from"]]:
+        if 0 < amount <= balances[transfer["from"]] and transfer["to"] in balances:
             entries = [("debit", transfer["from"], -amount), ("credit", transfer["to"], amount)]
         else:
             entries = [("refusal", transfer["from"], 0)]
@@ -48,12 +52,16 @@ def main():
     ledger = Ledger()
     with Tidegate(sys.argv[1]) as tg:
         for batch in tg.batches("transfers", group="tellers", max_records=20, session_timeout_ms=3_000):
+            transfers = [record.value for record in batch if is_transfer(record.value)]
+            if len(transfers) < len(batch):
+                print(f"teller: {len(batch) - len(transfers)} records are no transfers", file=sys.stderr)
+
             while True:
                 ledger.catch_up(tg)
                 try:
                     # The transfers count as read only if their entries are written.
                     with tg.transaction(batch) as transaction:
-                        book(transaction, [record.value for record in batch], ledger)
+                        book(transaction, transfers, ledger)
                     break
                 except TidegateError as error:
                     print(f"teller: {error}", file=sys.stderr)

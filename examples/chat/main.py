@@ -24,6 +24,9 @@ def check(on, cluster, url):
         for page in pages.values():
             expect(page.locator("li")).to_have_text(said)
 
+    pages["ann"].goto(f"{url}/?name=ann%23x")
+    expect(pages["ann"].locator("#problem")).to_contain_text("A name has")
+
     for name, page in pages.items():
         # Without the repeated announcements, only the state and the tombstone can tell who is here.
         page.add_init_script("window.setInterval = () => {}")

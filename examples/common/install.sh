@@ -1,5 +1,6 @@
 # The steps of each example's `run`. They install into the user's cache, and only what has changed since the last run.
 set -euo pipefail
+unset CDPATH
 if [ -n "${TIDEGATE:-}" ]; then
     binary=$(command -v "$TIDEGATE") || { echo "TIDEGATE=$TIDEGATE is not a program" >&2; exit 75; }
     TIDEGATE=$(cd "$(dirname "$binary")" && pwd)/$(basename "$binary")
@@ -7,6 +8,13 @@ fi
 cd "$(dirname "$0")"
 root=$(cd ../.. && pwd)
 export INSTALLED="${XDG_CACHE_HOME:-$HOME/.cache}/tidegate/examples/${PWD##*/}"
+
+# Two first runs must not install at once. `start` releases the lock.
+if command -v flock > /dev/null; then
+    mkdir -p "$INSTALLED"
+    exec 9> "$INSTALLED/lock"
+    flock 9
+fi
 
 lacks() {
     echo "this example needs $1" >&2
@@ -59,5 +67,5 @@ start() {
         TIDEGATE="${CARGO_TARGET_DIR:-$root/target}/release/tidegate"
     fi
     export TIDEGATE PYTHONPATH="$root/sdk/python:$root/examples/common" PYTHONDONTWRITEBYTECODE=1 PYTHONUNBUFFERED=1
-    exec "$INSTALLED/venv/bin/python" main.py "$@"
+    exec "$INSTALLED/venv/bin/python" main.py "$@" 9>&-
 }

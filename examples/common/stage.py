@@ -194,7 +194,7 @@ def run(main, is_portable=False):
         stage = Stage(stack, options)
         try:
             main(stage)
-        except KeyboardInterrupt:
+        except (KeyboardInterrupt, BrokenPipeError):
             sys.exit(130 if options.check else 0)
         except Exception:
             stage.print_logs()

@@ -2,6 +2,7 @@
 
 import json
 import sys
+import time
 
 from quixstreams import Application
 
@@ -22,9 +23,11 @@ def parse(text):
     """Returns no line for a stack trace or the like, which would otherwise stop the app at each start."""
     try:
         line = json.loads(text)
-        return [{"time": int(line["time"]), "service": str(line["service"]), "level": line["level"]}]
+        line = {"time": int(line["time"]), "service": str(line["service"]), "level": line["level"]}
     except (ValueError, KeyError, TypeError, OverflowError):
         return []
+    # After a line from the future, all others of its service would be late.
+    return [line] if 0 <= line["time"] < 1000 * (time.time() + 10) else []
 
 
 lines = app.dataframe(app.topic("logs", value_deserializer="bytes")).apply(parse, expand=True)

@@ -15,7 +15,7 @@ LINES_PER_SECOND = 10
 # As in count_errors.py.
 WINDOW_MS = 10_000
 THRESHOLD = 10
-NO_JSON = "Traceback (most recent call last):"
+ODD_LINES = ["Traceback (most recent call last):", {"time": 2**62, "service": "login", "level": "INFO"}]
 
 
 def write_logs(folder, start_ms, steps, pause):
@@ -39,15 +39,15 @@ def check(on, tg, lines, pushed):
     as_rows = lambda alerts: sorted((it["service"], it["start"], it["errors"]) for it in alerts)
     stored = lambda topic: [record.value for record in tg.follow(topic, start="earliest", idle_timeout=0)]
 
-    on.until("all lines", lambda: tg.api.get_offsets("logs", 0)["latest_offset"] > len(lines))
-    shipped = stored("logs")
-    shipped.remove(NO_JSON)
+    total = len(lines) + len(ODD_LINES)
+    on.until("all lines", lambda: tg.api.get_offsets("logs", 0)["latest_offset"] >= total)
+    shipped = [line for line in stored("logs") if line not in ODD_LINES]
     by_service = lambda line: line["service"]
     assert sorted(shipped, key=by_service) == sorted(lines, key=by_service)
     print(f"{len(lines):,} lines, each once and in the order of its file")
 
     committed = lambda: [it.get("next_offset") for it in tg.api.get_group("count-errors")["partitions"] if it["topic"] == "logs"]
-    on.until("all alerts", lambda: len(pushed) >= len(expected) and committed() == [len(lines) + 1])
+    on.until("all alerts", lambda: len(pushed) >= len(expected) and committed() == [total])
     assert as_rows(stored("alerts")) == as_rows(pushed.values()) == expected
     print(f"ok: {len(expected)} alerts, each once")
 
@@ -73,7 +73,7 @@ def main(on):
 
     files = on.folder / "files"
     files.mkdir()
-    (files / "crash.log").write_text(f"{NO_JSON}\n")
+    (files / "crash.log").write_text(f"{ODD_LINES[0]}\n{json.dumps(ODD_LINES[1])}\n")
     environment = os.environ | {"FOLDER": str(on.folder), "FILES": f"{files}/*.log", "BOOTSTRAP": cluster.bootstrap}
     on.start("rsyslog", "rsyslogd", "-n", "-iNONE", "-f", os.path.abspath("rsyslog.conf"), env=environment)
     counter = on.python("count-errors", "count_errors.py", cluster.bootstrap, on.folder / "state")
@@ -82,7 +82,7 @@ def main(on):
     if not on.options.check:
         on.in_background(write_logs, files, now, itertools.count(), 1 / LINES_PER_SECOND)
         print(f"The logs are in {files}")
-        return on.stay()
+        return on.stay(lambda: f"{len(pushed)} alerts so far")
 
     # Ten minutes pass in twenty seconds.
     writing = on.in_background(write_logs, files, now - 600_000, range(600 * LINES_PER_SECOND), 0.003)

@@ -50,7 +50,7 @@ class Mailer:
 def check(tg, count, mailer):
     states = defaultdict(list)
     left = Counter(STOCK)
-    for record in tg.follow("orders", start="earliest", idle_timeout=0):
+    for record in tg.follow("orders", start="earliest", filter="has(value.id)", idle_timeout=0):
         states[record.key].append(record.value["state"])
         left[record.value["item"]] -= record.value["state"] == "shipped"
     endings = Counter(map(" ".join, states.values()))
@@ -89,6 +89,7 @@ def main(on):
         on.in_background(place_orders, tg, itertools.cycle([(20, 20), (5, 200)]))
         return on.stay(lambda: f"{len(mailer.sent)} mails sent; payment is {tg.api.get_group('payment')['lag_records']} events behind")
 
+    tg.produce("orders", {"state": "placed", "item": "tea"})
     placing = on.in_background(place_orders, tg, LOAD)
     for step, victim in enumerate([*services, *cluster.nodes], 1):
         on.until("more mails", lambda: len(mailer.sent) > 60 * step)

@@ -53,7 +53,9 @@ handle, states = {
     "shipping": (shipping, ["paid"]),
 }[service]
 
-for batch in tg.batches("orders", group=service, filter=f"value.state in {states}", max_records=20, session_timeout_ms=3_000):
+# The node passes over other states, and over records that are no orders.
+wanted = f"value.state in {states} && ['id', 'item', 'card', 'email'].all(field, type(value[field]) == string)"
+for batch in tg.batches("orders", group=service, filter=wanted, max_records=20, session_timeout_ms=3_000):
     orders = [record.value for record in batch]
     try:
         # The events count as read only if their answers are written.
