@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Builds the console and the module `tidegate.js` into `dist`, unless that was done with the same sources. Needs node and npm; `.ci/setup console` provides them.
+# Builds the console and the module `tidegate.js` into `dist`, unless that was done with the same sources. Needs node
+# and npm; `.ci/setup console` provides them.
 set -euo pipefail
 cd "$(dirname "$0")"
 

@@ -116,7 +116,8 @@ pub use fetch::{
 };
 pub use follower::{Followed, Follower};
 pub use group_consumer::{
-    GroupConsumer, GroupConsumerBuilder, GroupGap, GroupPoll, GroupPosition, GroupRecord, RebalanceListener, Worker,
+    GroupConsumer, GroupConsumerBuilder, GroupGap, GroupPoll, GroupPosition, GroupRecord, GroupRecords,
+    RebalanceListener, Worker,
 };
 pub use identity::{BoundProducer, ProducerIdentity};
 pub use partitioner::Partitioner;

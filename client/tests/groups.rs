@@ -32,7 +32,13 @@ impl Group {
             let error = if line.contains("/poll ") { next.lock().take() } else { None };
             let assignment = json!([{"topic": "t", "partition": 0, "next_offset": 7}]);
             error.unwrap_or_else(|| {
-                Says::Json(200, json!({"records": [], "cursor": "c", "assignment": assignment, "skipped": []}))
+                Says::Json(
+                    200,
+                    json!({
+                        "records": [], "cursor": "c", "assignment": assignment, "skipped": [],
+                        "session_timeout_ms": 45_000, "max_poll_interval_ms": 300_000,
+                    }),
+                )
             })
         };
         Self { fake: Fake::start(script).await, requests, error }
@@ -96,6 +102,15 @@ async fn polls_ask_for_many_records() {
         requests.iter().map(|(_, body)| body["max_records"].as_u64().unwrap()).collect::<Vec<_>>(),
         [10_000, 500]
     );
+}
+
+/// A node before cluster version 9 refuses the announcement of heartbeats.
+#[tokio::test]
+async fn older_nodes_get_no_announcement() {
+    let group = Group::start().await;
+    let mut member = group.member().await;
+    let requests = group.poll(&mut member, problem(422, "unknown-field", false, "none")).await;
+    assert_eq!(Vec::from_iter(requests.iter().map(|(_, body)| body["sends_heartbeats"].as_bool())), [Some(true), None]);
 }
 
 /// Without a membership nothing can be committed, which is an error.

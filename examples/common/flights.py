@@ -24,7 +24,8 @@ WINDOWS = """
     from (select *, scheduled // 300000 * 300000 as start from {} where delay is not null)
     group by origin, start"""
 
-# A departure has the time for which it was scheduled, but is sent when it happens. So a delayed flight is a late record.
+# A departure has the time for which it was scheduled, but is sent when it happens. So a delayed flight is a late
+# record.
 EVENTS = """
     select 'departures', id, json_object('carrier', carrier, 'origin', origin, 'scheduled', scheduled, 'delay', delay),
         scheduled, scheduled + coalesce(delay, 0) * 60000 as sent

@@ -13,6 +13,7 @@ pub struct GroupConsumerBuilder {
     pub(super) group: String,
     pub(super) subscription: GroupSubscription,
     pub(super) commits: bool,
+    pub(super) sends_heartbeats: bool,
     pub(super) filter: Option<String>,
     pub(super) retry_timeout: Option<Duration>,
 }
@@ -87,10 +88,19 @@ impl GroupConsumerBuilder {
         self
     }
 
-    /// Sets how long the member may process the records of a poll before others get its partitions (5 min).
+    /// Sets how long the member may process the records of a poll (5 min). Then its heartbeats end, and others get its
+    /// partitions. For [`GroupRecords`](super::GroupRecords) it is the time for one record.
     #[must_use]
     pub fn max_poll_interval(mut self, interval: Duration) -> Self {
         self.subscription.max_poll_interval_ms = u64::try_from(interval.as_millis()).ok();
+        self
+    }
+
+    /// Sends no heartbeats, for a program that blocks the only thread of its runtime. If the program dies while it has
+    /// records, others get its partitions only after [`GroupConsumerBuilder::max_poll_interval`].
+    #[must_use]
+    pub const fn without_heartbeats(mut self) -> Self {
+        self.sends_heartbeats = false;
         self
     }
 
@@ -118,6 +128,7 @@ impl Client {
             group: group.to_owned(),
             subscription: GroupSubscription { offset_reset: "latest", ..GroupSubscription::default() },
             commits: true,
+            sends_heartbeats: true,
             filter: None,
             retry_timeout: None,
         }

@@ -1,8 +1,10 @@
 //! A member of a consumer group.
 
 mod config;
+mod heartbeats;
 mod listener;
 mod poll;
+mod records;
 mod worker;
 
 use std::collections::BTreeSet;
@@ -14,9 +16,11 @@ use tidegate_types::ErrorCode;
 use tokio::time::Instant;
 
 pub use self::config::GroupConsumerBuilder;
+use self::heartbeats::{Heartbeats, Timeouts};
 pub use self::listener::RebalanceListener;
 use self::poll::Polled;
 pub use self::poll::{GroupGap, GroupPoll, GroupPosition, GroupRecord};
+pub use self::records::GroupRecords;
 pub use self::worker::Worker;
 use crate::admin::description::GroupTopicPartition;
 use crate::admin::group::GroupOffset;
@@ -42,8 +46,8 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(1);
 /// A member of a consumer group.
 ///
 /// Each [`GroupConsumer::poll`] commits the records of the poll before. If the program ends between two polls, another
-/// member gets the records of the last one again. A member that is dropped without [`GroupConsumer::leave`] keeps its
-/// partitions until its time is over.
+/// member gets the records of the last one again. A task sends heartbeats between the polls. A member that is dropped
+/// without [`GroupConsumer::leave`] keeps its partitions for its session timeout.
 #[derive(Debug)]
 pub struct GroupConsumer {
     config: GroupConsumerBuilder,
@@ -70,6 +74,12 @@ pub struct GroupConsumer {
     records_max: Option<u64>,
     /// The most records that the server accepts as the limit of a poll, as far as is known.
     records_limit: u64,
+    /// `None` before the first join, and if the member sends no heartbeats.
+    timeouts: Option<Timeouts>,
+    /// `None` during a poll.
+    heartbeats: Option<Heartbeats>,
+    /// Whether the server takes `sends_heartbeats`, as far as is known. Those before cluster version 9 refuse it.
+    may_announce: bool,
 }
 
 impl GroupConsumerBuilder {
@@ -91,6 +101,9 @@ impl GroupConsumerBuilder {
             paused: BTreeSet::new(),
             records_max: None,
             records_limit: RECORDS_MAX,
+            timeouts: None,
+            heartbeats: None,
+            may_announce: true,
         }
     }
 }
@@ -121,15 +134,25 @@ impl GroupConsumer {
     /// With `separates_changes`, a result has either records or changes of the member's partitions.
     async fn poll_until(&mut self, max_wait: Duration, separates_changes: bool) -> Result<GroupPoll, Error> {
         let until = deadline(max_wait);
+        self.heartbeats = None;
         loop {
             let wait = until.saturating_duration_since(Instant::now()).min(WAIT_MAX);
             let polled = self.poll_once(wait, separates_changes).await?;
             if !polled.is_empty() || Instant::now() + RETRY_AFTER >= until {
+                self.start_heartbeats()?;
                 return Ok(polled);
             }
             // A server that cannot wait answers at once.
             tokio::time::sleep(RETRY_AFTER).await;
         }
+    }
+
+    fn start_heartbeats(&mut self) -> Result<(), Error> {
+        // The new cursor would confirm that the program has given up the partitions that the poll has removed.
+        let (Some(timeouts), Some(cursor)) = (self.timeouts, &self.previous_cursor) else { return Ok(()) };
+        let heartbeat = self.call(Method::POST, Some("heartbeat")).json(&json!({"cursor": cursor}))?;
+        self.heartbeats = Some(Heartbeats::start(self.config.client.clone(), heartbeat, timeouts));
+        Ok(())
     }
 
     async fn poll_once(&mut self, mut wait: Duration, separates_changes: bool) -> Result<GroupPoll, Error> {
@@ -152,6 +175,9 @@ impl GroupConsumer {
             if let Some(filter) = &self.config.filter {
                 body["filter"] = filter.as_str().into();
             }
+            if self.timeouts.is_some() && self.may_announce {
+                body["sends_heartbeats"] = true.into();
+            }
             let limit = ResponseLimit::Bytes(POLL_BYTES + JSON_RECORD_BYTES);
             let call = self.call(Method::POST, Some("poll")).json(&body)?.bounded(limit).within(wait + ANSWER_TIME);
             match self.send(&call).await {
@@ -165,11 +191,9 @@ impl GroupConsumer {
                     wait = Duration::ZERO;
                 }
                 // The group has removed the member, because it was silent for too long. Others may have its partitions.
-                Err(error) if is_removed(&error) => {
-                    self.cursor = None;
-                    self.has_lost_all = true;
-                    self.seeks.clear();
-                    self.paused.clear();
+                Err(error) if is_removed(&error) => self.forget_membership(),
+                Err(error) if self.may_announce && has_code(&error, ErrorCode::UnknownField) => {
+                    self.may_announce = false;
                 }
                 Err(error) if self.drop_seeks(&error) => {}
                 Err(error) if self.records_limit > RECORDS_MAX_LOW && has_code(&error, ErrorCode::ValidationFailed) => {
@@ -184,6 +208,14 @@ impl GroupConsumer {
                 }
             }
         }
+    }
+
+    /// Lets the next poll join again. The member then continues at the committed offsets.
+    fn forget_membership(&mut self) {
+        self.cursor = None;
+        self.has_lost_all = true;
+        self.seeks.clear();
+        self.paused.clear();
     }
 
     /// Drops the seeks in a topic that `error` reports as deleted. Returns whether there were any.
@@ -325,6 +357,7 @@ impl GroupConsumer {
         let joined: Polled = self.send(&call).await?.json()?;
         // Two clients with the same instance id would replace each other for ever.
         self.config.subscription.takeover = false;
+        self.timeouts = joined.timeouts().filter(|_| self.config.sends_heartbeats);
         self.cursor = Some(joined.cursor.clone());
         self.positions = joined.assignment;
         self.skipped = joined.skipped;

@@ -1,7 +1,11 @@
 //! What a poll returns.
 
+use std::num::NonZeroU32;
+use std::time::Duration;
+
 use serde::{Deserialize, Deserializer, Serialize};
 
+use super::heartbeats::Timeouts;
 use crate::admin::description::GroupTopicPartition;
 use crate::record::{Record, WireRecord};
 
@@ -68,6 +72,16 @@ pub(super) struct Polled {
     pub(super) cursor: String,
     pub(super) assignment: Vec<GroupPosition>,
     pub(super) skipped: Vec<GroupGap>,
+    session_timeout_ms: Option<NonZeroU32>,
+    max_poll_interval_ms: Option<NonZeroU32>,
+}
+
+impl Polled {
+    /// Only the answer to a join has them.
+    pub(super) fn timeouts(&self) -> Option<Timeouts> {
+        let duration = |millis: NonZeroU32| Duration::from_millis(millis.get().into());
+        Some(Timeouts { session: duration(self.session_timeout_ms?), processing: duration(self.max_poll_interval_ms?) })
+    }
 }
 
 impl<'de> Deserialize<'de> for GroupRecord {

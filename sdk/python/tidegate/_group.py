@@ -96,6 +96,7 @@ class Member:
         self._has_joined = False
         self._has_partitions = False
         self._heartbeat_seconds = 0.0
+        self._stuck_seconds = 0.0
         self._heartbeats: asyncio.Task[None] | None = None
         self._batch: Batch | None = None
         self._delivered_at = 0.0
@@ -189,12 +190,23 @@ class Member:
         self._has_joined = True
         self._has_partitions = bool(joined["assignment"])
         self._heartbeat_seconds = joined["session_timeout_ms"] / 4000
+        self._stuck_seconds = joined["max_poll_interval_ms"] / 1000
         return member
 
     async def _keep_alive(self, batch: Batch) -> None:
         api = AsyncApi(self._transport.hurried(self._heartbeat_seconds))
+        handled = 0
+        progressed_at = time.monotonic()
         while True:
             await asyncio.sleep(self._heartbeat_seconds)
+            if batch.handled != handled:
+                handled = batch.handled
+                progressed_at = time.monotonic()
+            if time.monotonic() - progressed_at >= self._stuck_seconds:
+                log.warning("the program has handled no record within max_poll_interval_ms; others get its partitions")
+                batch.is_lost = True
+                return
+
             try:
                 await api.heartbeat(batch.group, batch.member_id, {"cursor": batch.cursor})
             except TidegateError as error:

@@ -145,6 +145,14 @@ export const overHttp: Cases = {
     await tg.close();
   },
 
+  async 'http: a stuck member loses its partitions'(fixture) {
+    const { tg, topic } = await filled(fixture, 1);
+    await tg.consume(topic, { group: topic, session_timeout_ms: 1_000, max_poll_interval_ms: 1_000 }).next();
+    const others = tg.consume(topic, { group: topic, idleTimeoutMs: 15_000 });
+    equal((await others.next()).value?.value, 0);
+    await tg.close();
+  },
+
   async 'http: a signal ends a loop that waits'(fixture) {
     const { tg, topic } = await filled(fixture, 1);
     equal((await all(tg.consume(topic, { group: topic, signal: AbortSignal.timeout(1_000) }))).length <= 1, true);

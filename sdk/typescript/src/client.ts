@@ -45,9 +45,9 @@ export class Tidegate {
   }
 
   /**
-   * Adds a record to its batch, which is written once and in order. Bytes are stored as they are, a string as text, `null` as a
-   * tombstone, and anything else as JSON. If the record fails, awaiting the result throws its error, or else the next `produce`,
-   * `flush` or `close`.
+   * Adds a record to its batch, which is written once and in order. Bytes are stored as they are, a string as text,
+   * `null` as a tombstone, and anything else as JSON. If the record fails, awaiting the result throws its error, or
+   * else the next `produce`, `flush` or `close`.
    */
   produce(topic: string, value: unknown, options?: RecordOptions): Delivery {
     return this.producer.add(topic, encode(this.settings, value, options));

@@ -3,8 +3,8 @@
 import type { Problem } from './types.js';
 
 /**
- * A call has failed. `code` is that of the node's problem, or one of the client's own: `unreachable`, `timeout`, `bad-answer`,
- * `token-failed`, `closed`, `queue-full`, `frame-too-large` and `socket-closed`.
+ * A call has failed. `code` is that of the node's problem, or one of the client's own: `unreachable`, `timeout`,
+ * `bad-answer`, `token-failed`, `closed`, `queue-full`, `frame-too-large` and `socket-closed`.
  */
 export class TidegateError extends Error {
   override name = 'TidegateError';
@@ -26,7 +26,10 @@ export class ProblemError extends TidegateError {
   }
 }
 
-/** After 4403, 4409 and 4410 only the subscription has ended, by its `error` frame. Another request can open a new socket. */
+/**
+ * After 4403, 4409 and 4410 only the subscription has ended, by its `error` frame. Another request can open a new
+ * socket.
+ */
 const FINAL_CLOSE_CODES = [1002, 1007, 1009, 4400];
 
 /** The socket has ended. If the node has sent a problem for the socket, that is the `cause`. */

@@ -55,6 +55,7 @@ export class GroupMember {
   private hasJoined = false;
   private hasPartitions = false;
   private heartbeatMs = 0;
+  private stuckMs = 0;
   private records = 10;
   private held?: Held;
   private closing?: Promise<void>;
@@ -159,14 +160,19 @@ export class GroupMember {
     this.hasJoined = true;
     this.hasPartitions = joined.assignment.length > 0;
     this.heartbeatMs = joined.session_timeout_ms / 4;
+    this.stuckMs = joined.max_poll_interval_ms;
     return (this.id = member);
   }
 
   private async keepAlive({ batch, heartbeats: { signal } }: Held): Promise<void> {
     const { id: group, member_id: member, cursor } = batch.progress;
+    let progress = { handled: 0, at: Date.now() };
     while (!signal.aborted) {
       try {
         await sleep(this.heartbeatMs, signal);
+        if (batch.handled !== progress.handled) progress = { handled: batch.handled, at: Date.now() };
+        // The program is stuck, so others get its partitions.
+        if (Date.now() - progress.at >= this.stuckMs) return void (batch.isLost = true);
         await this.api.heartbeat({ path: { group, member }, body: { cursor }, signal, answerMs: this.heartbeatMs });
       } catch (error) {
         if (!signal.aborted) report(this.settings, error as TidegateError);

@@ -36,7 +36,10 @@ export interface Options {
   timeoutMs?: number;
   /** With `false`, the calls of `api` are sent once. */
   retries?: boolean;
-  /** The most calls of the socket's `produce` without an answer, and the size of all unwritten records. The defaults are 1,024 and 32 MiB. */
+  /**
+   * The most calls of the socket's `produce` without an answer, and the size of all unwritten records. The defaults are
+   * 1,024 and 32 MiB.
+   */
   produceQueue?: { requests: number; bytes: number };
   /** Gets each error from which the client recovers by itself. */
   onRetry?: (error: TidegateError) => void;

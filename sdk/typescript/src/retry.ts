@@ -3,7 +3,9 @@
 import { isRetryable, type TidegateError, ProblemError, SocketError } from './errors.js';
 import type { Settings } from './options.js';
 
-/** The wait after some failures, in ms. Half of it is random, so that the clients of a node do not all return at once. */
+/**
+ * The wait after some failures, in ms. Half of it is random, so that the clients of a node do not all return at once.
+ */
 export function backoffMs({ backoff }: Settings, failures: number): number {
   return (Math.min(backoff.maxMs, backoff.minMs * 2 ** failures) * (1 + Math.random())) / 2;
 }

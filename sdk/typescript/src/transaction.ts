@@ -27,8 +27,8 @@ export class Transaction {
   }
 
   /**
-   * Lets the transaction fail with `offset-mismatch` if the partition has a record at or after `offset`. Call it before you
-   * produce the records with that `partition`.
+   * Lets the transaction fail with `offset-mismatch` if the partition has a record at or after `offset`. Call it before
+   * you produce the records with that `partition`.
    */
   expect(topic: string, partition: number, offset: number): void {
     this.parts.unshift({ topic, partition, expected_offset: offset, records: [] });

@@ -4,7 +4,10 @@ import { TidegateError } from './errors.js';
 import { abortable, randomId, sleep } from './retry.js';
 import type { SettleRecords as Verdicts } from './types.js';
 
-/** The job is acknowledged when the handler returns, and has failed if it throws. `signal` aborts if the lease ends first. */
+/**
+ * The job is acknowledged when the handler returns, and has failed if it throws. `signal` aborts if the lease ends
+ * first.
+ */
 export type Handler<Job> = (job: Job, signal: AbortSignal) => unknown;
 
 /** The calls of a queue. They are repeated while their errors are temporary. */
@@ -32,7 +35,10 @@ export class RetryAfter extends Error {
 }
 
 export class Worker<Job extends { receipt: string }> {
-  /** Resolves after `close`, when the handlers have ended. Rejects with an error that no retry helps, such as `queue-not-found`. */
+  /**
+   * Resolves after `close`, when the handlers have ended. Rejects with an error that no retry helps, such as
+   * `queue-not-found`.
+   */
   readonly done: Promise<void>;
   private readonly running = new Set<Promise<void>>();
   private readonly stopping = new AbortController();

@@ -265,6 +265,13 @@ for _ in tidegate.Tidegate({URL!r}).consume({self.name!r}, group={self.name!r}, 
         records = self.tg.consume(self.name, group=self.name, idle_timeout=15)
         self.assertEqual(next(records).value, 0)
 
+    def test_a_stuck_member_loses_its_partitions(self):
+        self.fill(1)
+        stuck = self.tg.consume(self.name, group=self.name, session_timeout_ms=1000, max_poll_interval_ms=1000)
+        next(stuck)
+        records = self.tg.consume(self.name, group=self.name, idle_timeout=15)
+        self.assertEqual(next(records).value, 0)
+
     def test_ctrl_c_leaves_the_group(self):
         self.fill(2)
         program = f"""import tidegate

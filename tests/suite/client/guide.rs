@@ -20,6 +20,19 @@ type Outcome = Result<(), Box<dyn std::error::Error>>;
 /// The node's address on the page.
 const ADDRESS: &str = "127.0.0.1:8080";
 
+async fn write_and_read(client: &Client) -> Outcome {
+    client.ensure_topic("payments", &NewTopic::default()).await?;
+    let producer = client.producer().build()?; // Batches, retries, and writes each record once.
+    let delivery = producer.send("payments", NewRecord::text("7 EUR").key("ann")).await?;
+    delivery.await?; // The record is on disk.
+
+    let mut payments = client.consume("payments", "billing"); // Joins the group, and sends heartbeats.
+    let payment = payments.next().await?;
+    assert_eq!(payment.record.value.as_bytes(), Some(&b"7 EUR"[..]));
+    payments.leave().await?; // Commits what was handled.
+    Ok(())
+}
+
 async fn one_call_at_a_time(client: &Client) -> Outcome {
     client.ensure_topic("orders", &NewTopic { partitions: Some(3), ..NewTopic::default() }).await?;
     let record = NewRecord::json(&serde_json::json!({"item": "tea"}))?.key("anna");
@@ -177,6 +190,7 @@ async fn transactions(client: &Client) -> Outcome {
 async fn the_code_works() {
     let node = TestNode::start(Faulty::new(), Limits::default()).await.unwrap();
     let client = node.client().unwrap();
+    write_and_read(&client).await.unwrap();
     one_call_at_a_time(&client).await.unwrap();
     what_a_failure_means(&client).await;
     many_records_in(&client).await.unwrap();

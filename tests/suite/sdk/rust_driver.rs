@@ -136,9 +136,9 @@ async fn produce(setup: &Setup, client: &Client, lines: &Lines) -> anyhow::Resul
 }
 
 async fn consume(client: &Client, lines: &Lines) -> anyhow::Result<()> {
-    let mut consumer = client.group_consumer("rust-group").topic(NAME).from_earliest().build();
+    let mut records = client.consume(NAME, "rust-group");
     loop {
-        consumer.poll(WAIT).await?.records.iter().for_each(|polled| lines.add("consumed", &number(&polled.record)));
+        lines.add("consumed", &number(&records.next().await?.record));
     }
 }
 

@@ -18,13 +18,19 @@ export class LiveClient {
   private readonly feeds = new Set<Feed>();
   private readonly workers = new Set<Worker<LiveJob>>();
 
-  /** Each server is the part of a URL before `/v1`, such as `https://example.org/events`. The first request opens the socket. */
+  /**
+   * Each server is the part of a URL before `/v1`, such as `https://example.org/events`. The first request opens the
+   * socket.
+   */
   constructor(servers: string | string[], options: Options = {}) {
     this.connection = new Connection(settle(servers, options));
     this.producer = new Producer(this.connection);
   }
 
-  /** Follows a topic. Returns when the start is fixed, so that no later record is missed. Fails with a problem, or with `timeout`. */
+  /**
+   * Follows a topic. Returns when the start is fixed, so that no later record is missed. Fails with a problem, or with
+   * `timeout`.
+   */
   async subscribe(topic: string, options: SubscribeFields = {}): Promise<Subscription> {
     return this.start(new Subscription(this.connection, topic, options, (feed) => this.feeds.delete(feed)));
   }
@@ -44,8 +50,8 @@ export class LiveClient {
   }
 
   /**
-   * Writes records once, after those of earlier calls for the topic. After `timeout`, `closed`, `socket-closed` or `unauthenticated` they
-   * may be written.
+   * Writes records once, after those of earlier calls for the topic. After `timeout`, `closed`, `socket-closed` or
+   * `unauthenticated` they may be written.
    */
   produce(topic: string, records: NewRecord[], options: ProduceOptions = {}): Promise<Produced> {
     return this.producer.produce(topic, records, options);
@@ -62,7 +68,10 @@ export class LiveClient {
     return new Transaction(this.producer, begun.transaction_id);
   }
 
-  /** Ends all subscriptions and workers, leaves the groups, and closes the socket. Calls without an answer fail with `closed`. */
+  /**
+   * Ends all subscriptions and workers, leaves the groups, and closes the socket. Calls without an answer fail with
+   * `closed`.
+   */
   async close(): Promise<void> {
     const error = new TidegateError('closed', 'the client is closed');
     this.producer.abort(error);

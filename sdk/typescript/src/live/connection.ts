@@ -1,4 +1,5 @@
-// The socket. It opens when a request needs it, pairs answers with requests, and passes other frames to their subscription.
+// The socket. It opens when a request needs it, pairs answers with requests, and passes other frames to their
+// subscription.
 
 import { TidegateError, ProblemError, SocketError } from '../errors.js';
 import type { Settings, Socket } from '../options.js';
@@ -17,7 +18,9 @@ type Greeting = { token?: string; isFresh: boolean };
 type Settle = { resolve(answer: NodeFrame): void; reject(error: TidegateError): void };
 type Request = Settle & { op: string; text: string; results: ProduceResult[]; produced: ProducedPart[]; records: QueuedRecord[] };
 
-/** The backoff begins anew only after a socket has lasted so long. A node may accept each socket and close it at once. */
+/**
+ * The backoff begins anew only after a socket has lasted so long. A node may accept each socket and close it at once.
+ */
 const STABLE_MS = 5_000;
 const UNAUTHENTICATED = 4401;
 const OVERLOADED = { code: 1013, waitMs: 1_000 };
@@ -65,7 +68,10 @@ export class Connection {
     if (this.ready) this.socket?.send(JSON.stringify(frame));
   }
 
-  /** Sends a frame once, and returns its answer. `records` is JSON. Fails with the node's problem, or when the socket ends. */
+  /**
+   * Sends a frame once, and returns its answer. `records` is JSON. Fails with the node's problem, or when the socket
+   * ends.
+   */
   async request(frame: ClientFrame, signal?: AbortSignal, records?: string): Promise<NodeFrame> {
     signal?.throwIfAborted();
     if (this.ended) throw this.ended;
@@ -188,7 +194,9 @@ export class Connection {
     this.drop(hasHope ? new SocketError(UNAUTHENTICATED, '', error) : error);
   }
 
-  /** Gives the socket a new token before `endsAt`. A failed attempt is repeated when half of the remaining time is over. */
+  /**
+   * Gives the socket a new token before `endsAt`. A failed attempt is repeated when half of the remaining time is over.
+   */
   private renewBefore(endsAt: number, waitMs: number): void {
     const { greeting, settings } = this;
     if (!greeting || !settings.tokens.canRenew) return;
@@ -216,7 +224,8 @@ export class Connection {
     if (frame.op === 'ping') this.send({ op: 'pong' });
     if (frame.op === 'reconnect' && this.ready) this.ready.afterMs = frame.after_ms;
     if (frame.op === 'token_expiring') this.renewBefore(performance.now() + frame.in_ms, 0);
-    // A request or a subscription can meet the end of the token before the socket does. It must go on with the next token.
+    // A request or a subscription can meet the end of the token before the socket does. It must go on with the next
+    // token.
     if (frame.op === 'error' && frame.problem.code === 'unauthenticated' && this.sent.get(frame.id ?? 0)?.op !== 'auth') {
       return this.refused(new ProblemError(frame.problem));
     }

@@ -1,7 +1,8 @@
 // What subscriptions and members share: the buffer, the credit, and the iterator.
 //
-// A feed is *attached* while the node knows it. A feed that has lost its socket attaches again when the program has taken all buffered
-// items and asks for another. So the position is always that of the program, and each attachment begins with the whole credit.
+// A feed is *attached* while the node knows it. A feed that has lost its socket attaches again when the program has
+// taken all buffered items and asks for another. So the position is always that of the program, and each attachment
+// begins with the whole credit.
 
 import { isRetryable, TidegateError, ProblemError, SocketError } from '../errors.js';
 import { parseValues } from '../records.js';
@@ -116,7 +117,9 @@ export abstract class Feed implements AsyncIterable<Item> {
     }
   }
 
-  /** Replaces the attachment and its buffer. `prepare` runs before the node gets credit. Only one call runs at a time. */
+  /**
+   * Replaces the attachment and its buffer. `prepare` runs before the node gets credit. Only one call runs at a time.
+   */
   protected attach(prepare?: (sub: number) => Promise<void>): Promise<void> {
     const { connection, stop } = this;
     this.reset();

@@ -36,8 +36,9 @@ export class Member extends Feed {
   }
 
   /**
-   * Commits an item and all earlier ones. Returns `false` if the commit is not confirmed, for example because the member has joined again
-   * since the item was delivered. Then a member may get the records again. Fails if the member has ended.
+   * Commits an item and all earlier ones. Returns `false` if the commit is not confirmed, for example because the
+   * member has joined again since the item was delivered. Then a member may get the records again. Fails if the member
+   * has ended.
    */
   async ack(item: Item): Promise<boolean> {
     const cursor = this.advance(item);

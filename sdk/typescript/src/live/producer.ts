@@ -5,7 +5,9 @@ import { abortable, randomId, retry } from '../retry.js';
 import { byteLength, type Connection } from './connection.js';
 import type { ClientFrame, NewRecord, NodeFrame, Produced, ProduceFields } from './frames.js';
 
-/** With `ordered: false`, a request does not wait for the answers to earlier ones. A retry can then change their order. */
+/**
+ * With `ordered: false`, a request does not wait for the answers to earlier ones. A retry can then change their order.
+ */
 export type ProduceOptions = ProduceFields & { ordered?: boolean };
 
 export class Producer {

@@ -19,7 +19,8 @@ export class Subscription extends Feed {
   /** Drops the buffered items, and continues at `to`. If the node refuses that, the position stays. */
   async seek(to: Start): Promise<void> {
     while (this.attaching) await this.attaching.catch(() => {});
-    // The node is ahead of the program. Without a new attachment, the partitions that `to` does not name would lose their buffered items.
+    // The node is ahead of the program. Without a new attachment, the partitions that `to` does not name would lose
+    // their buffered items.
     await this.attach(async (sub) => {
       this.position = await this.requestCursor({ op: 'seek', sub, to });
     });
