@@ -209,8 +209,8 @@ async fn the_documentation_is_self_contained() {
         let answer = node.call("GET", &format!("/docs/{}", file.trim_start_matches("./")), "").await;
         assert!(answer.status == 200 && !answer.body.is_empty(), "{file}");
     }
-    let initializer = node.call("GET", "/docs/swagger-initializer.js", "").await;
-    assert!(String::from_utf8(initializer.body).unwrap().contains("\"openapi.json\""));
+    let initializer = node.call("GET", "/docs/page.js", "").await;
+    assert!(String::from_utf8(initializer.body).unwrap().contains("'openapi.json'"));
     let document: Value = serde_json::from_slice(&node.call("GET", "/docs/openapi.json", "").await.body).unwrap();
     assert_eq!(document["servers"][0]["url"], "..");
 }

@@ -74,6 +74,7 @@ pub use idempotence::ProducerIdentity;
 pub use metadata::image::{
     Growth, KafkaAddress, MetadataImage, Node, NodeState, PartitionState, Roles, Topic, VersionedImage,
 };
+pub use metadata::recent::RecentChange;
 pub use partition::RoleChange;
 pub use passes::{KafkaProducer, TransactionPass};
 pub use pools::Pool;

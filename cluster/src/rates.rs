@@ -1,11 +1,14 @@
-//! The last hour of rates of the node, its topics and its groups, in memory. It is computed from readings of counters.
+//! The last hour of rates of the cluster, its topics and its groups, in memory.
+//!
+//! Each node computes the rates of its own traffic, and adds up those of all nodes. So all nodes have the same figures.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use tidegate_types::time::Moment;
-use tidegate_types::{GroupId, Offset, Timestamp, TopicId};
+use tidegate_types::{GroupId, NodeId, Offset, Timestamp, TopicId};
 
 /// The time between two samples.
 pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
@@ -14,9 +17,11 @@ const SAMPLES_MAX: usize = 720;
 const RECENT: usize = 6;
 /// Older samples keep only so many topics, groups, and pairs of both. That bounds the history to about 80 MiB.
 const ENTRIES_MAX: usize = 1_000;
+/// The highest rate that counts. A sum of higher ones from other nodes could be infinite.
+const RATE_MAX: f32 = 1e15;
 
 /// Records and stored bytes per second, written and read.
-#[derive(Debug, Clone, Copy, Default, PartialEq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the type says it")]
 pub struct Rates {
     pub records_in: f32,
@@ -75,12 +80,44 @@ pub(crate) struct GroupView {
     pub(crate) topics: Option<Vec<TopicId>>,
 }
 
-/// All counters at one time.
+/// The traffic of one node between its last two readings. Fields are never renamed.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct NodeTraffic {
+    /// Idle topics are left out.
+    topics: Vec<(TopicId, Rates)>,
+    /// Bytes of its segments.
+    size_bytes: u64,
+}
+
+/// The counters of this node at one time.
 #[derive(Debug)]
-pub(crate) struct Reading {
+pub(crate) struct Counters {
     pub(crate) at: Moment,
     /// The totals since the node's start, in the order of the fields of [`Rates`].
     pub(crate) topics: BTreeMap<TopicId, [u64; 4]>,
+    pub(crate) size_bytes: u64,
+}
+
+impl Counters {
+    pub(crate) fn since(&self, before: &Self) -> NodeTraffic {
+        let seconds = self.at.monotonic.saturating_sub(before.at.monotonic).as_secs_f32().max(0.001);
+        let topics = self.topics.iter().map(|(id, totals)| {
+            let earlier = before.topics.get(id).copied().unwrap_or_default();
+            let [records_in, bytes_in, records_out, bytes_out] =
+                [0, 1, 2, 3].map(|index| totals[index].saturating_sub(earlier[index]) as f32 / seconds);
+            (*id, Rates { records_in, bytes_in, records_out, bytes_out })
+        });
+        let topics = topics.filter(|(_, rates)| *rates != Rates::default()).collect();
+        NodeTraffic { topics, size_bytes: self.size_bytes }
+    }
+}
+
+/// What all nodes and coordinators have reported at one time.
+#[derive(Debug)]
+pub(crate) struct Reading {
+    pub(crate) at: Moment,
+    /// The nodes that have answered.
+    pub(crate) nodes: BTreeMap<NodeId, NodeTraffic>,
     pub(crate) groups: BTreeMap<GroupId, GroupReading>,
     /// Whether every coordinator has answered.
     pub(crate) has_all_groups: bool,
@@ -119,7 +156,7 @@ impl<K: Ord, V: Copy + Default + PartialEq> Sparse<K, V> {
 #[derive(Debug)]
 struct Sample {
     at: Timestamp,
-    node: Rates,
+    total: Rates,
     topics: Sparse<TopicId, Rates>,
     groups: Sparse<GroupId, GroupPace>,
     /// The pace of each group in each of its topics.
@@ -150,11 +187,12 @@ pub(crate) struct RateHistory {
 
 impl Rates {
     fn plus(self, other: Self, weight: f32) -> Self {
+        let add = |own: f32, other: f32| own + other.clamp(0.0, RATE_MAX) * weight;
         Self {
-            records_in: self.records_in + other.records_in * weight,
-            bytes_in: self.bytes_in + other.bytes_in * weight,
-            records_out: self.records_out + other.records_out * weight,
-            bytes_out: self.bytes_out + other.bytes_out * weight,
+            records_in: add(self.records_in, other.records_in),
+            bytes_in: add(self.bytes_in, other.bytes_in),
+            records_out: add(self.records_out, other.records_out),
+            bytes_out: add(self.bytes_out, other.bytes_out),
         }
     }
 }
@@ -175,19 +213,19 @@ impl RateHistory {
         }
     }
 
-    /// The rates of a topic or, with `None`, of the node. Samples in which they are unknown are left out.
+    /// The rates of a topic or, with `None`, of all topics. Samples in which they are unknown are left out.
     pub(crate) fn rates(&self, topic: Option<TopicId>) -> Vec<(Timestamp, Rates)> {
         self.samples
             .iter()
-            .filter_map(|it| Some((it.at, topic.map_or(Some(it.node), |topic| it.topics.get(&topic))?)))
+            .filter_map(|it| Some((it.at, topic.map_or(Some(it.total), |topic| it.topics.get(&topic))?)))
             .collect()
     }
 
-    /// The mean rates of a topic or of the node in the last 30 s.
+    /// The mean rates of a topic or of all topics in the last 30 s.
     pub(crate) fn current_rates(&self, topic: Option<TopicId>) -> Rates {
         let recent = self.samples.iter().rev().take(RECENT);
         let weight = 1.0 / recent.len() as f32;
-        let rates = recent.filter_map(|it| topic.map_or(Some(it.node), |topic| it.topics.get(&topic)));
+        let rates = recent.filter_map(|it| topic.map_or(Some(it.total), |topic| it.topics.get(&topic)));
         rates.fold(Rates::default(), |sum, rates| sum.plus(rates, weight))
     }
 
@@ -212,6 +250,11 @@ impl RateHistory {
         SAMPLE_INTERVAL * u32::try_from(self.samples.iter().rev().take_while(is_stalled).skip(1).count()).unwrap_or(0)
     }
 
+    /// Bytes of the segments of a node at the last reading.
+    pub(crate) fn size_bytes(&self, node: NodeId) -> Option<u64> {
+        Some(self.last.as_ref()?.nodes.get(&node)?.size_bytes)
+    }
+
     /// The groups of each topic at the last reading.
     pub(crate) fn readers(&self) -> Arc<Readers> {
         self.last.as_ref().map(|last| Arc::clone(&last.readers)).unwrap_or_default()
@@ -221,12 +264,11 @@ impl RateHistory {
 fn sample(before: &Reading, now: &Reading) -> Sample {
     let seconds = now.at.monotonic.saturating_sub(before.at.monotonic).as_secs_f32();
     let rate = |before: u128, now: u128| now.saturating_sub(before) as f32 / seconds;
-    let topics = now.topics.iter().map(|(id, totals)| {
-        let earlier = before.topics.get(id).copied().unwrap_or_default();
-        let [records_in, bytes_in, records_out, bytes_out] =
-            [0, 1, 2, 3].map(|index| rate(earlier[index].into(), totals[index].into()));
-        (*id, Rates { records_in, bytes_in, records_out, bytes_out })
-    });
+    let mut topics = BTreeMap::<_, Rates>::new();
+    for (id, rates) in now.nodes.values().flat_map(|node| &node.topics) {
+        let sum = topics.entry(*id).or_default();
+        *sum = sum.plus(*rates, 1.0);
+    }
     let pace = |earlier: Option<&GroupReading>, sums: &GroupReading| {
         // Sums over different partitions cannot be compared.
         let earlier = earlier.filter(|earlier| earlier.partitions == sums.partitions).unwrap_or(sums);
@@ -244,11 +286,11 @@ fn sample(before: &Reading, now: &Reading) -> Sample {
             .map(move |(id, sums)| ((*topic, id.clone()), pace(earlier.and_then(|groups| groups.get(id)), sums)))
     });
 
-    let topics = Sparse::new(topics, true);
-    let node = topics.entries.iter().fold(Rates::default(), |sum, (_, rates)| sum.plus(*rates, 1.0));
+    let topics = Sparse::new(topics.into_iter(), true);
+    let total = topics.entries.iter().fold(Rates::default(), |sum, (_, rates)| sum.plus(*rates, 1.0));
     Sample {
         at: now.at.wall,
-        node,
+        total,
         topics,
         groups: Sparse::new(groups, now.has_all_groups),
         readers: Sparse::new(readers, now.has_all_groups),
@@ -264,11 +306,32 @@ mod tests {
     }
 
     /// Topic `n` gets `n` records and bytes per second.
-    fn reading(round: u32, topics: u64) -> Reading {
+    fn counters(round: u32, topics: u64) -> Counters {
         let at = Moment { wall: Timestamp::from_millis(round.into()), monotonic: SAMPLE_INTERVAL * round };
         let seconds = u64::from(round) * 5;
         let topics = (0..topics).map(|n| (topic(n), [n * seconds, n * seconds, 0, 0])).collect();
-        Reading { at, topics, groups: BTreeMap::new(), has_all_groups: true, readers: Arc::default() }
+        Counters { at, topics, size_bytes: 0 }
+    }
+
+    fn reading(round: u32, topics: u64) -> Reading {
+        let now = counters(round, topics);
+        let nodes = [(NodeId::new(1), now.since(&counters(round.saturating_sub(1), topics)))].into();
+        Reading { at: now.at, nodes, groups: BTreeMap::new(), has_all_groups: true, readers: Arc::default() }
+    }
+
+    /// The rates of all nodes add up. An impossible rate of one node hides none of the others.
+    #[test]
+    fn nodes_add_up() {
+        let mut history = RateHistory::default();
+        history.add(reading(0, 4));
+        let mut now = reading(1, 4);
+        let other = Rates { records_in: 2.0, bytes_in: -9.0, records_out: f32::INFINITY, bytes_out: 1.0 };
+        now.nodes.insert(NodeId::new(2), NodeTraffic { topics: vec![(topic(3), other)], size_bytes: 7 });
+        history.add(now);
+
+        let expected = Rates { records_in: 5.0, bytes_in: 3.0, records_out: RATE_MAX, bytes_out: 1.0 };
+        assert_eq!(history.current_rates(Some(topic(3))), expected);
+        assert_eq!([2, 3].map(|node| history.size_bytes(NodeId::new(node))), [Some(7), None]);
     }
 
     /// The history has one hour. Its older samples have the busiest topics, and do not claim that the others were idle.

@@ -41,12 +41,14 @@ export function Palette({ onClose }: { onClose: () => void }) {
   }
   actions.push(
     [t('Create a topic'), () => navigate({ to: '/topics', search: { dialog: 'create' } })],
+    [t('Show the overview'), () => navigate({ to: '/' })],
     [t('Show all topics'), () => navigate({ to: '/topics' })],
     [t('Show the groups that are behind'), () => navigate({ to: '/groups' })],
     [t('Show the queues'), () => navigate({ to: '/queues' })],
     [t('Show open transactions'), () => navigate({ to: '/transactions' })],
     [t('Show nodes and health'), () => navigate({ to: '/cluster' })],
     [t("Change the cluster's configs"), () => navigate({ to: '/cluster/configs' })],
+    [t('Manage users and rights'), () => navigate({ to: '/access' })],
     [t('Switch between light and dark'), toggleColorScheme],
   );
   const topics = topicNames.data?.map((topic): Action => [topic, () => navigate({ to: '/topics/$topic', params: { topic } })]);

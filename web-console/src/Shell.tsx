@@ -10,6 +10,8 @@ import { useEffect, useLayoutEffect, useState } from 'react';
 import { AccountMenu } from './access/AccountMenu';
 import { SignIn } from './access/SignIn';
 import { callerQuery, clusterQuery, isProblem, queries } from './api';
+import { HealthLink, Troubles } from './cluster/Health';
+import { clusterTroubles } from './cluster/troubles';
 import { time } from './lib/format';
 import { LOCAL_ZONE, type Preferences, setPreferences, usePreferences } from './lib/preferences';
 import { t } from './lib/text';
@@ -38,12 +40,13 @@ export function Shell() {
         <button className="skip" onClick={() => document.querySelector('main')?.focus()}>
           {t('Skip to the content')}
         </button>
-        <Link to="/topics" className="brand" aria-label="Tidegate">
+        <Link to="/" className="brand" aria-label="Tidegate">
           <img src={logo} alt="" width={26} height={26} />
           <span className="wide">Tidegate</span>
         </Link>
         {isIn && <Navigation />}
         <Group gap="xs" ml="auto" wrap="nowrap" className="tools">
+          {isIn && <HealthLink />}
           {isIn && <Finder />}
           <PreferencesMenu />
           {isIn && caller.method !== 'none' && <AccountMenu caller={caller} />}
@@ -58,28 +61,31 @@ export function Shell() {
         {/* Texts and times are made by plain functions, so the page is built anew when a preference changes. */}
         {isIn && <Outlet key={language + zone} />}
         {data && !caller && <SignIn hasEnded={Boolean(data.hasEnded)} />}
+        {!data && isProblem(error) && <Unconfirmed />}
         {!data && <Loaded query={session}>{() => null}</Loaded>}
       </main>
     </>
   );
 }
 
+/** A node without a majority answers few requests, but it still tells why. */
+function Unconfirmed() {
+  const cluster = useQuery(clusterQuery).data;
+  return <Stack mb="md">{cluster && <Troubles troubles={clusterTroubles(cluster)} />}</Stack>;
+}
+
 function Navigation() {
-  const faults = useQuery(clusterQuery).data?.health.fault_count ?? 0;
   return (
     <nav>
+      <Link to="/" activeOptions={{ exact: true, includeSearch: false }}>
+        {t('Overview')}
+      </Link>
       <Link to="/topics">{t('Topics')}</Link>
       <Link to="/groups">{t('Groups')}</Link>
-      <Link to="/queues" className="wide">
-        {t('Queues')}
-      </Link>
-      <Link to="/transactions" className="wide">
-        {t('Transactions')}
-      </Link>
-      <Link to="/cluster">
-        {t('Cluster')}
-        {faults > 0 && <TriangleAlert className="bad" aria-label={t('{n} {n|fault|faults}', { n: faults })} role="img" />}
-      </Link>
+      <Link to="/queues">{t('Queues')}</Link>
+      <Link to="/transactions">{t('Transactions')}</Link>
+      <Link to="/cluster">{t('Cluster')}</Link>
+      <Link to="/access">{t('Access')}</Link>
     </nav>
   );
 }
@@ -96,9 +102,10 @@ function Finder() {
         fw={400}
         leftSection={<Search />}
         rightSection={<Kbd size="xs">Ctrl K</Kbd>}
+        title={label}
         onClick={palette.open}
       >
-        {label}
+        {t('Find')}
       </Button>
       <ActionIcon variant="default" size="input-sm" hiddenFrom="md" aria-label={label} onClick={palette.open}>
         <Search />

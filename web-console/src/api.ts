@@ -12,20 +12,24 @@ export const SERVER = new URL('..', document.baseURI).href.replace(/\/$/, '');
 // The views repeat their calls themselves, and show each failure.
 export const {
   abortTransaction,
+  alterAcls,
   alterClusterConfig,
   alterQueue,
   alterTopic,
   cancelReassignment,
   checkAcl,
   commitOffsets,
+  createKey,
   createReassignment,
   createSession,
+  createToken,
   createTopic,
   deleteGroup,
   deleteOffsets,
   deleteQueue,
   deleteSession,
   deleteTopic,
+  deleteUser,
   discardDeadLetters,
   drainNode,
   electLeaders,
@@ -39,6 +43,7 @@ export const {
   getGroupStats,
   getOffsets,
   getQueue,
+  getSignInMethods,
   getTopic,
   getTopicStats,
   listAcls,
@@ -56,7 +61,9 @@ export const {
   peekQueue,
   planReassignment,
   produceRecords,
+  putUser,
   redriveDeadLetters,
+  replaceNode,
   resetOffsets,
   revokeToken,
   searchTopic,
@@ -129,6 +136,7 @@ export function useSeesAll() {
 export const checkSession = () => void queries.refetchQueries(callerQuery, { cancelRefetch: false });
 
 export const clusterQuery = queryOptions({ queryKey: ['cluster'], queryFn: () => call(getCluster()) });
+export const clusterStatsQuery = queryOptions({ queryKey: ['cluster-stats'], queryFn: () => call(getClusterStats()) });
 export const topicQuery = (topic: string) =>
   queryOptions({ queryKey: ['topic', topic], queryFn: () => call(getTopic({ path: { topic } })) });
 

@@ -7,9 +7,13 @@ import './style.css';
 import { createTheme, type CSSVariablesResolver, MantineProvider } from '@mantine/core';
 import { Notifications } from '@mantine/notifications';
 import { QueryClientProvider } from '@tanstack/react-query';
-import { createRootRoute, createRoute, createRouter, Link, redirect, RouterProvider } from '@tanstack/react-router';
+import { createRootRoute, createRoute, createRouter, Link, RouterProvider } from '@tanstack/react-router';
 import { createRoot } from 'react-dom/client';
 import { AccessPage } from './access/AccessPage';
+import { AclsTab } from './access/AclsTab';
+import { AuditTab } from './access/AuditTab';
+import { TokensTab } from './access/TokensTab';
+import { UsersTab } from './access/UsersTab';
 import { queries } from './api';
 import { ClusterPage } from './cluster/ClusterPage';
 import { ClusterConfigs, TopicConfigs } from './configs/pages';
@@ -17,6 +21,7 @@ import { GroupPage } from './groups/GroupPage';
 import { GroupsPage } from './groups/GroupsPage';
 import { t } from './lib/text';
 import { parseSearch, type Query, stringifySearch } from './lib/url';
+import { OverviewPage } from './overview/OverviewPage';
 import { QueuePage } from './queues/QueuePage';
 import { QueuesPage } from './queues/QueuesPage';
 import { RecordsTab } from './records/RecordsTab';
@@ -31,16 +36,11 @@ import { Page } from './ui/Page';
 const root = createRootRoute({ component: Shell, validateSearch: (query) => query as Query });
 const getParentRoute = () => root;
 const topic = createRoute({ getParentRoute, path: 'topics/$topic', component: TopicPage });
+const access = createRoute({ getParentRoute, path: 'access', component: AccessPage });
 
 const router = createRouter({
   routeTree: root.addChildren([
-    createRoute({
-      getParentRoute,
-      path: '/',
-      beforeLoad: () => {
-        throw redirect({ to: '/topics', replace: true });
-      },
-    }),
+    createRoute({ getParentRoute, path: '/', component: OverviewPage }),
     createRoute({ getParentRoute, path: 'topics', component: TopicsPage }),
     topic.addChildren([
       createRoute({ getParentRoute: () => topic, path: '/', component: RecordsTab }),
@@ -54,7 +54,12 @@ const router = createRouter({
     createRoute({ getParentRoute, path: 'transactions', component: TransactionsPage }),
     createRoute({ getParentRoute, path: 'cluster', component: ClusterPage }),
     createRoute({ getParentRoute, path: 'cluster/configs', component: ClusterConfigs }),
-    createRoute({ getParentRoute, path: 'access', component: AccessPage }),
+    access.addChildren([
+      createRoute({ getParentRoute: () => access, path: '/', component: UsersTab }),
+      createRoute({ getParentRoute: () => access, path: 'tokens', component: TokensTab }),
+      createRoute({ getParentRoute: () => access, path: 'acls', component: AclsTab }),
+      createRoute({ getParentRoute: () => access, path: 'audit', component: AuditTab }),
+    ]),
   ]),
   // The node's `<base>` is relative to the first URL. The browser has resolved it by now, and it must not move with later ones.
   basepath: new URL((document.querySelector('base')!.href = document.baseURI)).pathname,

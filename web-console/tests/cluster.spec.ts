@@ -2,7 +2,7 @@
 
 import { randomBytes } from 'node:crypto';
 import type { Page } from '@playwright/test';
-import { button, choose, expect, field, rows, submit, test } from './fixtures';
+import { button, choose, expect, field, rows, section, submit, test } from './fixtures';
 import { expectGoodLooks, LOOKS } from './looks';
 import { Nodes } from './nodes';
 
@@ -35,7 +35,7 @@ test('a throttled move is seen running, and is cancelled', async ({ page }) => {
   await expect(rows(page, 'Moves')).toContainText([/0 of 1 moved.*slow-0 1, 2 → 1, 3 waits for nodes: 3.*1 KiB\/s.*Running/]);
   await button(page, /Cancel move/).click();
   await expect(replicas(page)).toHaveText(['1', '2']);
-  await page.getByRole('link', { name: 'Cluster' }).click();
+  await section(page, 'Cluster').click();
   await expect(rows(page, 'Moves').first()).toContainText(/1 KiB\/s.*Cancelled/);
 });
 
@@ -56,7 +56,7 @@ test('a topic moves off a node, and gets more replicas', async ({ page, expected
   await submit(page).click();
   await expect(cells(page, 'Partitions', 4)).toHaveText(['21', '12']);
   await nodes.shows('/v1/topics/raised', { replication_factor: 2, partitions: [{ latest_offset: 1 }, {}] });
-  await page.getByRole('link', { name: 'Cluster' }).click();
+  await section(page, 'Cluster').click();
   await expect(rows(page, 'Moves').first()).toContainText(/2 partitions.*Completed/);
   await button(page, 'Move replicas').click();
   await field(page, 'Replicas').selectOption('3');
@@ -73,7 +73,7 @@ test('leadership is transferred, drained, and given back', async ({ page }) => {
   await expect(leaders(page)).toHaveText(['3']);
   await expect(replicas(page)).toHaveText(['3', '1', '2']);
 
-  await page.getByRole('link', { name: 'Cluster' }).click();
+  await section(page, 'Cluster').click();
   const third = rows(page, 'Nodes').nth(2);
   await third.getByRole('button', { name: 'Drain' }).click();
   await submit(page).click();
@@ -94,9 +94,13 @@ test('the replica of a killed node is out of sync until the node is back', async
   await nodes.kill(3);
   await nodes.shows('/v1/topics/walk', { partitions: [{ leader: 1 }] });
   await nodes.produce('walk', ['after']);
-  await open(page, 'cluster');
-  await expect(page.getByText(/Node 3 is starting or does not answer.*not in sync/)).toBeVisible();
-  await expect(cells(page, 'Nodes', 2)).toHaveText(['Online', 'Online', 'Fenced']);
+  await open(page, 'topics?q=walk');
+  await expect(rows(page, 'Topics')).toContainText(['Lacks a replica']);
+  await page.getByRole('banner').getByText('Node 3 is down').click();
+  await expect(page.getByRole('alert').first()).toContainText(/Node 3 is down.*a replica.*Next step: .*start it again/);
+  await expect(page.getByText('Node 3 went down.')).toBeVisible();
+  await section(page, 'Cluster').click();
+  await expect(cells(page, 'Nodes', 2)).toHaveText(['Online', 'Online', 'Down']);
   await open(page, 'topics/walk/overview');
   await expect(replicas(page)).toHaveText(['3: out of sync', '1', '2']);
   await expect(leaders(page)).toHaveText(['1']);
@@ -107,8 +111,26 @@ test('the replica of a killed node is out of sync until the node is back', async
   await expect(replicas(page)).toHaveText(['3', '1', '2']);
 });
 
+test('a node without its data is replaced', async ({ page, expected }) => {
+  expected.push(/409.*replace/);
+  await nodes.create('kept', [[1, 2, 3]]);
+  await nodes.produce('kept', ['before']);
+  await nodes.wipe(3);
+  await open(page, '');
+  await page.getByRole('link', { name: 'Replace the node' }).click();
+  await submit(page).click();
+  await expect(page.getByRole('dialog')).toContainText('start node 3 first');
+  nodes.start(3);
+  await expect(async () => {
+    if (await submit(page).isVisible()) await submit(page).click({ timeout: 1_000 });
+    await expect(page.getByRole('dialog')).toBeHidden({ timeout: 1_000 });
+  }).toPass();
+  await expect(section(page, 'Cluster healthy')).toBeVisible();
+});
+
 /** Each view, and something that it has when it is loaded. */
 const VIEWS = {
+  down: ['', '.cards [role=progressbar]'],
   nodes: ['cluster', 'td [role=progressbar][aria-valuenow="0"]'],
   replicas: ['topics/seen/overview', 'td [role=progressbar]'],
   spread: ['topics/stale/overview?dialog=spread', '[role=dialog] tbody'],

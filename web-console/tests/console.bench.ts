@@ -32,7 +32,7 @@ test('first paint', async ({ browser, site }) => {
       const page = await browser.newPage();
       const devtools = await page.context().newCDPSession(page);
       if (throttle) await devtools.send('Network.emulateNetworkConditions', { offline: false, uploadThroughput: -1, ...throttle });
-      await page.goto(`${site.direct}/console/`, { waitUntil: 'commit' });
+      await page.goto(`${site.direct}/console/topics`, { waitUntil: 'commit' });
       lists.push(await timeTo(page, 'tbody tr'));
       paints.push(
         Number(await (await page.waitForFunction(() => performance.getEntriesByName('first-contentful-paint')[0]?.startTime)).jsonValue()),
@@ -49,7 +49,7 @@ test('first paint', async ({ browser, site }) => {
 test('searches', async ({ page, open }) => {
   for (const query of ['', 'key=N0NE', 'text=nowhere', 'header=carrier:none', 'filter=value.dep_delay>9999']) {
     await open(`topics/flights?${query}`);
-    const status = page.getByRole('status').filter({ hasText: /complete|full|Paused/ });
+    const status = page.getByRole('status').filter({ hasText: /complete|More follow|Paused|^100 of/ });
     await status.waitFor();
     console.log(
       `${query || 'newest'}: ${Math.round(await page.evaluate('performance.now()'))} ms from the navigation: ${await status.textContent()}`,

@@ -1,18 +1,20 @@
 // What concerns all pages: health, the keyboard, preferences, and how the pages look.
 
+import { execSync } from 'node:child_process';
 import { readdirSync, readFileSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Page } from '@playwright/test';
 import { zh } from '../src/lib/zh';
-import { button, expect, field, LONG_NAME, rows, test } from './fixtures';
+import { button, expect, field, LONG_NAME, rows, section, test } from './fixtures';
 import { expectGoodLooks, LOOKS } from './looks';
 import { Site } from './site';
 
 /** Each view, and something that it has when it is loaded. */
 const VIEWS = {
+  home: ['', 'canvas'],
   topics: ['topics?sort=size', 'tbody tr'],
   create: ['topics?dialog=create', '[role=dialog]'],
-  records: ['topics/flights', '.records'],
+  records: ['topics/flights?columns=carrier,origin,dest,dep_delay', '.records'],
   search: ['topics/flights?key=N14228&filter=value.dep_delay>0', '.records'],
   live: ['topics/orders?view=live', '.records'],
   record: ['topics/shapes?record=0:0', '.tree'],
@@ -26,7 +28,7 @@ const VIEWS = {
   groups: ['groups', 'tbody tr'],
   group: ['groups/billing', 'canvas'],
   reset: ['groups/fraud-check?dialog=reset', '[role=dialog] tbody'],
-  cluster: ['cluster', 'canvas'],
+  cluster: ['cluster', 'tbody tr'],
   defaults: ['cluster/configs', '.configs'],
   error: ['topics/none', '[role=alert]'],
   lost: ['no/such/page', 'h1'],
@@ -55,7 +57,8 @@ test('a new node is empty, and a damaged partition is shown with its advice', as
   for (const [view, text] of [
     ['topics', 'There are no topics yet.'],
     ['groups', 'There are no groups yet.'],
-    ['cluster', 'Healthy.'],
+    ['', 'Write the first record'],
+    ['cluster', 'The cluster is healthy.'],
   ] as const) {
     await page.goto(`${site.url}/console/${view}`);
     await expect(page.getByText(text)).toBeVisible();
@@ -64,7 +67,7 @@ test('a new node is empty, and a damaged partition is shown with its advice', as
   await expect(rows(page, 'Nodes')).toContainText(/free of \d/);
   await expect(button(page, /Drain|Move replicas|Elect/)).toHaveCount(0);
   await page.route('**/v1/stats/topics*', () => {});
-  await page.getByRole('link', { name: 'Topics' }).click();
+  await section(page, 'Topics').click();
   await expect(page.getByRole('status', { name: 'Loading' })).toBeVisible();
   await expectGoodLooks(page, 'empty-loading');
   await page.goto('about:blank');
@@ -77,11 +80,47 @@ test('a new node is empty, and a damaged partition is shown with its advice', as
   await site.start();
   await page.goto(`${site.url}/console/topics`);
   await expect(rows(page, 'Topics')).toContainText(['Takes no writes']);
-  await page.getByRole('img', { name: '1 fault' }).click();
-  await expect(page.getByRole('alert')).toContainText(/A partition is offline.*damaged · Partition 1.*Advice: .*repair/);
+  await section(page, 'A partition is offline').click();
+  await page.getByRole('link', { name: 'Show all faults' }).click();
+  await expect(page.getByRole('alert')).toHaveText([/A partition is offline.*damaged · Partition 1.*Next step: .*repair/]);
   await expectGoodLooks(page, 'empty-fault');
   await page.goto('about:blank');
   await site.close();
+});
+
+test('the commands on an empty overview write the first record', async ({ page }) => {
+  const site = await Site.open();
+  await page.goto(`${site.direct}/console/`);
+  await button(page, 'Copy the commands').click();
+  await page.getByText('Copied').waitFor();
+  execSync(await page.evaluate(() => navigator.clipboard.readText()), { stdio: 'ignore' });
+  expect(await site.content('hello')).toEqual([expect.stringContaining('"world"')]);
+  await expect(page.getByText('The topic hello was created.')).toBeVisible();
+  await expect(page.getByText('Write the first record')).toBeHidden();
+
+  await page.goto(`${site.url}/docs/`);
+  await expect(page.locator('.opblock-summary-path').first()).toHaveText('/v1/topics/{topic}/records');
+  await expect(page.locator('#first-record')).toContainText(`curl ${site.url}/v1/topics/hello/records`);
+  await page.goto('about:blank');
+  await site.close();
+});
+
+test('the overview names a stuck group, and keeps its time range', async ({ page, open }) => {
+  await open('');
+  await expect(page.getByRole('alert').filter({ hasText: 'fraud-check' })).toContainText(/Stuck: no commits.*Next step: Read the log/);
+  await expect(rows(page, 'Groups that are furthest behind').first()).toContainText(/audit.*Stopped/);
+  await page.getByText('5 min', { exact: true }).click();
+  await expect(page).toHaveURL(/range=5$/);
+});
+
+test('the overview works with a node of the previous release', async ({ page, open }) => {
+  await page.route('**/v1/stats/cluster*', async (route) => {
+    const { changes: _, ...json } = await (await route.fetch()).json();
+    await route.fulfill({ json });
+  });
+  await open('');
+  await expect(page.getByRole('heading', { name: 'Recent changes' })).toBeVisible();
+  await page.unrouteAll({ behavior: 'ignoreErrors' });
 });
 
 test('the keyboard is enough', async ({ page, open, site }) => {

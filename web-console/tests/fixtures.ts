@@ -148,15 +148,18 @@ export const submit = (page: Page) => page.getByRole('dialog').locator('[type=su
 /** The rows of a table, without its head. */
 export const rows = (page: Page, table: string) => page.getByRole('table', { name: table }).locator('tbody tr, .body [role=row]');
 
-export async function choose(page: Page, menu: string, item: string) {
+export async function choose(page: Page, menu: string | RegExp, item: string) {
   await button(page, menu).last().click();
   await page.getByRole('menuitem', { name: item }).click();
 }
 
 export async function copied(page: Page, item: string): Promise<string> {
   await page.evaluate(() => navigator.clipboard.writeText(''));
-  await choose(page, 'Copy', item);
+  await choose(page, /^Copy .* or /, item);
   const read = () => page.evaluate(() => navigator.clipboard.readText());
   await expect.poll(read).not.toBe('');
   return read();
 }
+
+/** A link of the main navigation. */
+export const section = (page: Page, name: string) => page.getByRole('banner').getByRole('link', { name, exact: true });

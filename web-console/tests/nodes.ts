@@ -47,6 +47,11 @@ export class Nodes {
     if (child?.kill('SIGKILL')) await once(child, 'exit');
   }
 
+  async wipe(node: number) {
+    await this.kill(node);
+    rmSync(join(this.data, String(node)), { recursive: true });
+  }
+
   async close() {
     await Promise.all(IDS.map((node) => this.kill(node)));
     rmSync(this.data, { recursive: true });

@@ -25,9 +25,10 @@ test('records are read from the end, the start, an offset, a time, and around a 
   const first = rows(page, 'Records').first();
   await open('topics/flights');
   await expect(first).toContainText(JSON.stringify(flight(FLIGHT_COUNT - 1)).slice(0, 200));
-  await expect(status(page)).toHaveText(`100 found. Scanned 100 of ${FLIGHT_COUNT.toLocaleString('en')} records. The page is full.`);
-  await button(page, 'Go on').click();
-  await expect(status(page)).toContainText('200 found.');
+  await expect(page.getByText(`100 of ${FLIGHT_COUNT.toLocaleString('en')} records`)).toBeVisible();
+  await expect(button(page, 'Go on')).toHaveCount(0);
+  await page.locator('.records').evaluate((list) => list.scrollTo(0, list.scrollHeight));
+  await expect(page.getByText(/^200 of/)).toBeVisible();
   await page.getByText('Oldest').click();
   await expect(first).toContainText(JSON.stringify(flight(0)).slice(0, 200));
 
@@ -93,7 +94,7 @@ test('the detail shows values without loss', async ({ page, open }) => {
   await open('topics/shapes?view=oldest&record=0:0');
   await expect(detail).toContainText(/id: 12345678901234567890price: 1\.10.*name: "李雷"/);
   await expect(rows(page, 'Headers')).toHaveText(['trace7f3a', 'rawbase64 /wA=']);
-  expect(await copied(page, 'Value')).toContain('{"id": 12345678901234567890, "price": 1.10, ');
+  expect(await copied(page, 'the value')).toContain('{"id": 12345678901234567890, "price": 1.10, ');
   await page.keyboard.press('j');
   await expect(detail).toContainText('<img src=x onerror=alert(1)>');
   await page.keyboard.press('j');
@@ -121,6 +122,23 @@ test('binary values are decoded on request', async ({ page, open, site }) => {
   await expect(page.getByRole('tabpanel')).toContainText('n: 18446744073709551615');
 });
 
+test('fields become columns by a click, and the URL keeps them', async ({ page, open, site }) => {
+  await site.create('columns');
+  await site.call(
+    'POST',
+    '/v1/topics/columns/records',
+    '{"records":[{"text":"plain"},{"value":{"id":12345678901234567890,"a,b%":"x"}},{"value":{"id":1}}]}',
+  );
+  await open('topics/columns');
+  await button(page, 'a,b%').click();
+  await button(page, 'id').click();
+  await page.reload();
+  const values = page.locator('.records .values > *');
+  await expect(values).toHaveText(['a,b%', 'id', '–', '1', '"x"', '12345678901234567890', 'plain']);
+  await button(page, 'a,b%').click();
+  await expect(values).toHaveText(['id', '1', '12345678901234567890', 'plain']);
+});
+
 test('a value of 5 MB is rendered in parts', async ({ page, open }) => {
   await open('topics/shapes');
   await page.getByText(/MiB; open the record/).click();
@@ -146,15 +164,15 @@ test('downloads and copied commands return the same records', async ({ page, ope
   await open('topics/flights?view=oldest&key=N14228');
   const lines = await download('NDJSON');
   expect(lines.split('\n')).toHaveLength(count + 1);
-  expect(await run('As curl')).toBe(lines);
+  expect(await run('curl command')).toBe(lines);
   const offsets = (lines: string) => lines.match(/"offset":\d+/g);
-  expect(offsets(await run('As command line'))).toEqual(offsets(lines));
-  expect(await copied(page, 'Link')).toBe(page.url());
+  expect(offsets(await run('tidegate command'))).toEqual(offsets(lines));
+  expect(await copied(page, 'the link')).toBe(page.url());
   await open(`topics/shapes?text=${encodeURIComponent('alert(1)>')}&filter=${encodeURIComponent("key != '$(x)'")}`);
-  expect(offsets(await run('As curl'))).toEqual(['"offset":1']);
+  expect(offsets(await run('curl command'))).toEqual(['"offset":1']);
   await open('topics/shapes?record=0:1');
   await expect(page.getByRole('dialog')).toContainText('second line');
-  for (const item of ['As curl', 'As command line']) expect(offsets(await run(item))).toEqual(['"offset":1']);
+  for (const item of ['curl command', 'tidegate command']) expect(offsets(await run(item))).toEqual(['"offset":1']);
   await open('topics/flights');
   expect((await download('CSV')).split('\r\n')).toHaveLength(FLIGHT_COUNT + 2);
 });

@@ -2,8 +2,9 @@
 
 import { test as base, expect, type Page } from '@playwright/test';
 import { addUser, GROUP, guardedSite, OTHER_GROUP, OTHER_TOPIC, PASSWORD, QUEUE, reading, RECORD, startSession, TOPIC } from './accounts';
-import { button, field, rows, submit } from './fixtures';
+import { button, choose, field, rows, submit } from './fixtures';
 import { expectGoodLooks, LOOKS } from './looks';
+import { Provider } from './provider';
 import { Site } from './site';
 
 type Traffic = {
@@ -80,7 +81,7 @@ const CALLERS: Record<string, Caller> = {
   'a user without rights': {
     enter: async (page, site) => startSession(page, site.url, await addUser(site, 'nobody')),
     learns: [],
-    reads: /You need the right "\w+" on the|that you may see/,
+    reads: /You need the right "\w+" on the|that you may see|User:nobody.*This session/,
   },
   'a reader of one topic': {
     enter: async (page, site) => startSession(page, site.url, await addUser(site, 'reader', [TOPIC])),
@@ -118,7 +119,8 @@ for (const [name, { enter, learns, reads }] of Object.entries(CALLERS)) {
 
 test('a password leads to the page that was asked for, and nothing of it stays for the next user', async ({ page, open, guarded }) => {
   await Promise.all([addUser(guarded, 'ann', [TOPIC]), addUser(guarded, 'bob')]);
-  await open(`topics/${TOPIC}?text=record`);
+  // The page of a queue has a parameter `state`, as the answer of an OpenID provider has.
+  await open(`topics/${TOPIC}?state=dead&text=record`);
   await signIn(page, 'ann', 'not the password');
   await expect(page.getByRole('alert')).toHaveText('The user or the password is wrong.');
   await signIn(page, 'ann');
@@ -143,6 +145,7 @@ test('a password leads to the page that was asked for, and nothing of it stays f
 });
 
 test('a token signs in, and scripts cannot read it afterwards', async ({ page, open, guarded }) => {
+  await addUser(guarded, 'cora');
   await open('groups');
   await page.getByText('With a token').click();
   await field(page, 'Token').fill('tg_错');
@@ -203,19 +206,105 @@ test('the page of access lists, checks and revokes', async ({ page, open, guarde
   await startSession(page, guarded.url, guarded.key);
   await open('access');
   await expect(rows(page, 'Users').filter({ hasText: 'User:erik' })).toContainText('Set');
-  await expect(rows(page, 'ACLs').filter({ hasText: 'User:erik' })).toContainText(`allow readtopic ${TOPIC}`);
   await expect(rows(page, 'Shares').filter({ hasText: 'User:erik' })).toContainText('token_bytes');
+  await page.getByRole('link', { name: 'ACLs' }).click();
+  await expect(rows(page, 'ACLs').filter({ hasText: 'User:erik' })).toContainText(`allow readtopic ${TOPIC}`);
   await field(page, 'Principal').fill('User:erik');
   for (const [topic, verdict] of Object.entries({ [TOPIC]: /^Allowed/, [OTHER_TOPIC]: /^Refused/ })) {
     await field(page, 'Name').fill(topic);
     await button(page, 'Check').click();
     await expect(page.getByRole('status')).toHaveText(verdict);
   }
-  const row = rows(page, 'Tokens').filter({ hasText: 'User:erik' });
+  await page.getByRole('link', { name: 'Keys and tokens' }).click();
+  const row = rows(page, 'Keys and tokens').filter({ hasText: 'User:erik' });
   await row.getByRole('button').click();
   await submit(page).click();
   await expect(row).toHaveCount(0);
   await expect(guarded.call('GET', '/v1/topics', undefined, { Authorization: `Bearer ${key}` })).rejects.toThrow('unauthenticated');
+});
+
+test('users, keys, tokens and ACLs are made, and the audit trail has that', async ({ page, open, guarded }) => {
+  const secret = async () => {
+    await submit(page).click();
+    const text = await page.getByRole('dialog').locator('pre').textContent();
+    await button(page, 'Done').click();
+    await expect(page.getByText(text!)).toHaveCount(0);
+    return { Authorization: `Bearer ${text}` };
+  };
+  const write = (headers: object) => guarded.call('POST', '/v1/topics/shop.orders/records', { records: [{ value: 1 }] }, headers);
+  await guarded.create('shop.orders');
+  await startSession(page, guarded.url, guarded.key);
+  await open('access');
+  await button(page, 'Create a user').click();
+  await field(page, 'Name').fill('admin');
+  await expect(submit(page)).toBeDisabled();
+  await field(page, 'Name').fill('shop');
+  await field(page, 'Member of').fill('sales, eu');
+  await submit(page).click();
+  await choose(page, 'Manage shop', 'Change password');
+  await field(page, 'Password').fill(PASSWORD);
+  await submit(page).click();
+  await expect(rows(page, 'Users').filter({ hasText: 'User:shop' })).toContainText(/(sales, eu|eu, sales)Set/);
+  await choose(page, 'Manage shop', 'Create a key');
+  const key = await secret();
+  await expect(write(key)).rejects.toThrow('forbidden');
+
+  await page.getByRole('link', { name: 'ACLs' }).click();
+  const dialog = page.getByRole('dialog');
+  await button(page, 'Grant a right').click();
+  await dialog.getByLabel('Principal').fill('shop');
+  await field(page, 'Topic').fill('shop.*');
+  await submit(page).click();
+  await expect(dialog).toBeHidden();
+  await write(key);
+  await button(page, 'Grant a right').click();
+  await dialog.getByLabel('Principal').fill('Group:eu');
+  await field(page, 'Right').selectOption('single');
+  await field(page, 'Effect').selectOption('deny');
+  await dialog.getByLabel('Operation').selectOption('write');
+  await dialog.getByLabel('Name').fill('*');
+  await submit(page).click();
+  await expect(dialog).toBeHidden();
+  await expect(write(key)).rejects.toThrow('forbidden');
+  await rows(page, 'ACLs').filter({ hasText: 'Group:eu' }).getByRole('button').click();
+  await submit(page).click();
+  await expect(dialog).toBeHidden();
+  await write(key);
+
+  await page.getByRole('link', { name: 'Keys and tokens' }).click();
+  await button(page, 'Create a token').click();
+  await field(page, 'Only read this topic').fill('shop.orders');
+  const token = await secret();
+  await guarded.call('GET', '/v1/topics/shop.orders/export.ndjson', undefined, token);
+  await expect(write(token)).rejects.toThrow('forbidden');
+
+  await page.getByRole('link', { name: 'Users' }).click();
+  await choose(page, 'Manage shop', 'Delete the user');
+  await field(page, /To confirm/).fill('shop');
+  await submit(page).click();
+  await page.getByRole('link', { name: 'Audit trail' }).click();
+  await expect(rows(page, 'Audit trail').first()).toContainText(/User:admin.*deleteUser.*users\/shop.*ok/);
+  await expect(write(key)).rejects.toThrow('unauthenticated');
+  await guarded.call('DELETE', '/v1/topics/shop.orders');
+});
+
+test('an OpenID provider signs in, and a node without passwords offers none', async ({ page }) => {
+  const provider = await Provider.start();
+  const site = await Site.open({ 'auth.required': 'true', ...provider.settings });
+  await page.goto(`${site.url}/console/?state=forged&code=of-somebody-else`);
+  await expect(page.getByRole('alert')).toContainText('was not begun here');
+  await expect(page.getByText('With a password')).toHaveCount(0);
+  await expect(field(page, 'Token')).toBeVisible();
+
+  await page.goto(`${site.url}/console/groups?q=x`);
+  await button(page, 'Sign in with corp').click();
+  await expect(button(page, 'Signed in as User:corp/alice')).toBeVisible();
+  await expect(page).toHaveURL(`${site.url}/console/groups?q=x`);
+  await expect(page.getByRole('heading', { name: 'Groups' })).toBeVisible();
+  expect(await page.evaluate(() => JSON.stringify(sessionStorage))).not.toContain('verifier');
+  await page.goto('about:blank');
+  await site.close();
+  provider.close();
 });
 
 test('an open node has no sign-in', async ({ page }) => {
@@ -235,6 +324,8 @@ for (const [look, options] of Object.entries(LOOKS)) {
         ['sign-in', undefined, 'topics', 'form'],
         ['no-right', await addUser(guarded, `a.long.name.for.${look}@example.org`, [TOPIC]), 'cluster', '[role=alert]'],
         ['access', guarded.key, 'access', 'section:nth-of-type(3) tbody'],
+        ['grant', undefined, 'access/acls?dialog=add', '[role=dialog]'],
+        ['audit', undefined, 'access/audit', 'tbody'],
       ] as const;
       for (const [name, token, view, loaded] of views) {
         if (token) await startSession(page, guarded.url, token);

@@ -3,7 +3,7 @@
 import { button, choose, expect, field, FLIGHT_COUNT, rows, submit, test } from './fixtures';
 
 test('the list is filtered, sorted and paged, and the URL has its state', async ({ page, open }) => {
-  await open('');
+  await open('topics');
   await expect(rows(page, 'Topics')).toHaveCount(50);
   await button(page, 'Lag').click();
   await expect(rows(page, 'Topics').first()).toContainText(new RegExp(`^flights.*${FLIGHT_COUNT.toLocaleString('en')}$`));

@@ -50,7 +50,7 @@ test('a topic leads to its open transaction, and the abort frees its readers', a
   await expect(page.getByRole('dialog')).toContainText('There is no record at this offset.');
   await page.keyboard.press('Escape');
   await expect(rows(page, 'Records')).toHaveText([/plain$/, /committed$/]);
-  await expect(page.getByText('Scanned 2 of 2 records.')).toBeVisible();
+  await expect(page.getByText('2 records', { exact: true })).toBeVisible();
 });
 
 test('the views of transactions fit and are accessible', async ({ browser }) => {

@@ -45,7 +45,7 @@ const CHANGE: Option<AuditKind> = Some(AuditKind::Change);
 
 /// Operations by what they need and by the kind of their audit events.
 const RULES: &[(Need, Option<AuditKind>, &str)] = &[
-    (Need::Public, None, "getLiveness getOpenApi"),
+    (Need::Public, None, "getLiveness getOpenApi getSignInMethods"),
     (Need::Optional, None, "getReadiness openSocket"),
     (Need::Authenticated, None, "getLimits listNodes getNode getCaller listTokens"),
     (Need::Authenticated, None, "listTopics listTopicStats kafkaRestListTopics listGroups listGroupStats listQueues"),

@@ -21,8 +21,8 @@ use crate::state::ApiState;
         license(name = "Apache-2.0", identifier = "Apache-2.0")
     ),
     tags(
-        (name = "topics", description = "Create, change, list and delete topics"),
         (name = "records", description = "Produce and fetch records"),
+        (name = "topics", description = "Create, change, list and delete topics"),
         (name = "groups", description = "Consumer groups: clients share the partitions of topics, and the group stores their offsets"),
         (name = "queues", description = "Queues: each record goes to one of many workers, with retries, delays and dead letters"),
         (name = "transactions", description = "Commit records of several topics and the offsets of a group together"),

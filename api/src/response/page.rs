@@ -51,7 +51,7 @@ pub(crate) async fn respond<E: Serialize>(
                 if records > 0
                     && let Ok(topic) = own.topic(fetched.partition.topic.as_str())
                 {
-                    own.count_read(&topic, fetched.partition.partition, records as u64, fetched.batches.len() as u64);
+                    own.count_read(&topic, records as u64, fetched.batches.len() as u64);
                 }
             }
             read.push((fetched, next_offset));

@@ -163,7 +163,7 @@ pub(crate) enum Command<L: Subcommand> {
     #[command(subcommand)]
     #[command(after_help = "Examples:\n  tidegate cluster status\n  tidegate cluster health")]
     Cluster(cluster::ClusterCommand),
-    /// List and drain the nodes of the cluster
+    /// List, drain and decommission the nodes of the cluster
     #[command(subcommand)]
     #[command(after_help = "Examples:\n  tidegate node list\n  tidegate node drain 2 --wait")]
     Node(node::NodeCommand),

@@ -1,4 +1,4 @@
-//! `node list|drain|undrain`.
+//! `node list|drain|undrain|decommission`.
 
 use std::time::Duration;
 
@@ -6,7 +6,9 @@ use tidegate_client::{Client, NodeDescription};
 
 use crate::failure::Failure;
 use crate::invocation::Invocation;
-use crate::terminal::output::{CellColor, Field, Look, Output, styled_table};
+use crate::node_table::nodes_table;
+use crate::rebalance::{self, LeavingArguments, RebalanceArguments};
+use crate::terminal::output::Output;
 
 /// The time between two looks at a node that is being drained.
 const WAIT_INTERVAL: Duration = Duration::from_millis(200);
@@ -32,6 +34,14 @@ pub(crate) enum NodeCommand {
         /// The node's id
         node: u32,
     },
+    /// Move all replicas off nodes, wait for that, and remove the nodes; --timeout limits the wait
+    #[command(after_help = "Examples:\n  tidegate node decommission 4 5\n  tidegate node decommission 4 --dry-run")]
+    Decommission {
+        #[command(flatten)]
+        leaving: LeavingArguments,
+        #[command(flatten)]
+        arguments: RebalanceArguments,
+    },
 }
 
 pub(crate) fn run(command: &NodeCommand, invocation: &Invocation) -> Result<(), Failure> {
@@ -41,6 +51,9 @@ pub(crate) fn run(command: &NodeCommand, invocation: &Invocation) -> Result<(), 
             NodeCommand::List => {
                 let nodes = invocation.watched(invocation.read_client()?.list_nodes()).await?;
                 output.list(&nodes, |node| node.node_id.to_string(), |look| nodes_table(look, &nodes))
+            }
+            NodeCommand::Decommission { ref leaving, ref arguments } => {
+                rebalance::run(arguments, leaving, invocation).await
             }
             NodeCommand::Undrain { node } => {
                 show(&invocation.watched(invocation.client()?.drain_node(node.into(), false)).await?, output)
@@ -81,27 +94,4 @@ fn show(node: &NodeDescription, output: &Output) -> Result<(), Failure> {
     output.named(&node.node_id.to_string(), node, |_| {
         format!("node {} is {} and leads {} {partitions}", node.node_id, node.state, node.leaders)
     })
-}
-
-/// One row for each node.
-pub(crate) fn nodes_table(look: Look, nodes: &[NodeDescription]) -> String {
-    let row = |node: &NodeDescription| {
-        let state =
-            Field::new(if node.state == "online" { CellColor::Good } else { CellColor::Bad }, node.state.as_str());
-        let mut row = vec![Field::number(node.node_id), state, node.client_address.as_str().into()];
-        if look.wide {
-            row.extend(
-                [&node.peer_address, &node.kafka_address, &node.rack]
-                    .map(|text| Field::from(text.as_deref().unwrap_or("-"))),
-            );
-        }
-        row.extend([Field::number(node.leaders), Field::number(node.replicas), node.roles.join(", ").into()]);
-        row
-    };
-    let wide = ["NODE", "STATE", "ADDRESS", "PEER ADDRESS", "KAFKA ADDRESS", "RACK", "LEADERS", "REPLICAS", "ROLES"];
-    styled_table(
-        look,
-        if look.wide { &wide } else { &["NODE", "STATE", "ADDRESS", "LEADERS", "REPLICAS", "ROLES"] },
-        nodes.iter().map(row),
-    )
 }

@@ -76,6 +76,9 @@ pub struct Reassignment {
     pub state: String,
     /// The number of partitions in the plan.
     pub partition_count: u32,
+    /// The limit for copying to each node, if there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub throttle_bytes_per_second: Option<u64>,
     /// The partitions that are still being moved.
     pub moving: Vec<MovingPartition>,
 }

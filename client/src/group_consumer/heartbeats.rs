@@ -6,7 +6,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
-use super::is_removed;
+use super::refusals::is_removed;
 use crate::client::Client;
 use crate::transport::call::Call;
 

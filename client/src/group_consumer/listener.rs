@@ -57,7 +57,7 @@ impl GroupConsumer {
                 if polled.is_lost { listener.lost(&removed).await } else { listener.revoked(self, &removed).await };
             if let (Err(error), Some(unheard)) = (&heard, &mut self.unheard) {
                 // A commit of a removed member would fail for ever.
-                unheard.is_lost |= super::is_removed(error);
+                unheard.is_lost |= super::refusals::is_removed(error);
             }
             heard?;
         }

@@ -5,6 +5,7 @@ mod heartbeats;
 mod listener;
 mod poll;
 mod records;
+mod refusals;
 mod worker;
 
 use std::collections::BTreeSet;
@@ -21,6 +22,7 @@ pub use self::listener::RebalanceListener;
 use self::poll::Polled;
 pub use self::poll::{GroupGap, GroupPoll, GroupPosition, GroupRecord};
 pub use self::records::GroupRecords;
+use self::refusals::{has_code, is_removed};
 pub use self::worker::Worker;
 use crate::admin::description::GroupTopicPartition;
 use crate::admin::group::GroupOffset;
@@ -401,12 +403,4 @@ impl GroupConsumer {
 
 fn random_id() -> String {
     (0..4).map(|_| format!("{:08x}", fastrand::u32(..))).collect::<Vec<_>>().join("-")
-}
-
-fn is_removed(error: &Error) -> bool {
-    has_code(error, ErrorCode::UnknownMember) || has_code(error, ErrorCode::FencedMemberEpoch)
-}
-
-fn has_code(error: &Error, code: ErrorCode) -> bool {
-    error.problem().is_some_and(|problem| problem.code == code.as_str())
 }

@@ -5,9 +5,10 @@ use std::time::Duration;
 use serde_json::json;
 use tidegate_types::ErrorCode;
 
+use super::GroupConsumer;
 use super::config::GroupConsumerBuilder;
 use super::poll::GroupPoll;
-use super::{GroupConsumer, has_code, is_removed};
+use super::refusals::{has_code, is_removed};
 use crate::error::Error;
 use crate::transaction::{Step, TransactionOptions};
 

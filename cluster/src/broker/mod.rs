@@ -34,6 +34,7 @@ use crate::idempotence::ProducerIds;
 use crate::metadata::command::{Command, CommandRejection, CommandResult};
 use crate::metadata::image::{NodeProcess, Topic, VersionedImage};
 use crate::metadata::quorum::MetadataQuorum;
+use crate::metadata::recent::RecentChanges;
 use crate::metadata::version::Versions;
 use crate::peer::Transport;
 use crate::peer::body::PeerBody;
@@ -101,6 +102,7 @@ struct Inner {
     markers: MarkerSender,
     key_indexes: KeyIndexes,
     rates: Mutex<RateHistory>,
+    recent_changes: Mutex<RecentChanges>,
     changes: Changes,
     meters: Meters,
     password_checks: PasswordChecks,
@@ -160,6 +162,7 @@ impl Broker {
             markers,
             key_indexes: KeyIndexes::default(),
             rates: Mutex::default(),
+            recent_changes: Mutex::default(),
             changes: Changes::default(),
             meters: Meters::default(),
             password_checks: PasswordChecks::default(),
@@ -357,6 +360,10 @@ impl Broker {
     /// The last hour of rates.
     pub(crate) fn rates(&self) -> MutexGuard<'_, RateHistory> {
         self.inner.rates.lock()
+    }
+
+    pub(crate) fn recent_changes(&self) -> MutexGuard<'_, RecentChanges> {
+        self.inner.recent_changes.lock()
     }
 
     pub(crate) fn accounts(&self) -> Arc<Accounts> {

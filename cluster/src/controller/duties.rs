@@ -10,6 +10,7 @@ use tidegate_types::NodeId;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Controller;
+use super::balance::{BalanceSchedule, FitNodes, fit_nodes};
 use super::sessions::NodeSessions;
 use super::voters::{Fit, next_voters};
 use crate::metadata::command::{Command, CommandResult, RequestedElection};
@@ -216,7 +217,8 @@ impl Controller {
 
     /// Raises the replication factor of internal topics, and gives partitions back to their preferred leaders.
     async fn keep_partitions(&self) {
-        let mut balanced_at = Instant::now();
+        let mut schedule = BalanceSchedule::new(Instant::now());
+        let mut fit = FitNodes::new();
         let mut checked_version = 0;
         loop {
             sleep(PARTITIONS_INTERVAL).await;
@@ -225,21 +227,20 @@ impl Controller {
                 continue;
             }
             if published.version != checked_version {
+                fit = fit_nodes(&published.image);
                 let is_done = match raise_internal_topics(&published.image) {
                     Some(command) => self.decide(command).await,
                     None => true,
                 };
                 checked_version = if is_done { published.version } else { 0 };
             }
-            if published
-                .image
-                .controller_config
-                .rebalance_interval
-                .is_some_and(|interval| balanced_at.elapsed() >= interval)
-            {
-                balanced_at = Instant::now();
-                if is_unbalanced(&published.image) {
-                    self.decide(Command::ElectLeaders { kind: RequestedElection::Preferred, partitions: None }).await;
+
+            let now = Instant::now();
+            let interval = published.image.controller_config.rebalance_interval;
+            if interval.is_some_and(|interval| schedule.is_due(&fit, interval, now)) {
+                let election = Command::ElectLeaders { kind: RequestedElection::Preferred, partitions: None };
+                if !is_unbalanced(&published.image) || self.decide(election).await {
+                    schedule.done(now);
                 }
             }
         }

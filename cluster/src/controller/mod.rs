@@ -8,10 +8,11 @@
 //! | `grants` | each node | the leases that it gives to others |
 //! | `duties` | the controller | fencing, voters, preferred leaders, replicas of internal topics |
 //! | `members` | the controller | joins, and an operator's changes of the members |
-//! | `sessions`, `voters` | | the decisions of `duties`, without I/O |
+//! | `balance`, `sessions`, `voters` | | the decisions of `duties`, without I/O |
 //! | `suspects` | each node | refused connections |
 //! | `messages` | | the calls between them |
 
+mod balance;
 mod confirm;
 mod confirmations;
 mod duties;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tidegate_storage::Isolation;
 use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, RecordBatch, StoredBatches, Timestamp};
 use tokio::sync::watch;
@@ -17,6 +18,7 @@ use crate::append::{AppendReceipt, Marker, MarkerReceipt, Payload};
 use crate::error::Error;
 use crate::metadata::image::VersionedImage;
 use crate::partition::{Partition, PartitionOffsets};
+use crate::rates::NodeTraffic;
 use crate::replica_manager::PartitionRegistry;
 use crate::stored::{ReadRange, blocking};
 
@@ -31,6 +33,7 @@ pub(super) struct OwnPartitions {
     pub(super) registry: Arc<PartitionRegistry>,
     pub(super) in_flight: Admission,
     pub(super) metadata: watch::Receiver<VersionedImage>,
+    pub(super) traffic: Mutex<NodeTraffic>,
 }
 
 impl OwnPartitions {
@@ -66,6 +69,7 @@ impl OwnPartitions {
                 reply(self.find_key(of, &partitions, partition_count, &ids).await)
             }
             PartitionCall::Trim { of, before } => reply(self.trim(&of, before).await),
+            PartitionCall::Traffic => reply(Ok(&*self.traffic.lock())),
             PartitionCall::CompactedEnd { of } => {
                 let replica = self.registry.replica(of.id, of.partition).ok_or(Error::LeaderUnavailable);
                 reply(replica.map(|replica| replica.compactor().compacted_end()))

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tidegate_types::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicPartition};
@@ -22,6 +23,7 @@ use crate::error::Error;
 use crate::metadata::image::{MetadataImage, NodeState, PartitionState, Topic, VersionedImage};
 use crate::partition::HAND_OVER_MAX;
 use crate::peer::message::{Kind, PeerError, PeerRequest};
+use crate::rates::NodeTraffic;
 use crate::replica_manager::PartitionRegistry;
 
 /// How long a request without a timeout waits for a partition to get a leader.
@@ -94,7 +96,11 @@ impl Leaders {
         in_flight: Admission,
         draining: CancellationToken,
     ) -> Arc<Self> {
-        Arc::new(Self { own: OwnPartitions { registry, in_flight, metadata: metadata.clone() }, metadata, draining })
+        Arc::new(Self {
+            own: OwnPartitions { registry, in_flight, metadata: metadata.clone(), traffic: Mutex::default() },
+            metadata,
+            draining,
+        })
     }
 
     /// Whether the cluster has no other node. Nothing is forwarded then, and no request waits for a leader.
@@ -295,6 +301,20 @@ impl Leaders {
         let body = encode(&Envelope { version: self.metadata.borrow().version, call }, &[]);
         let client = self.own.registry.links().client(node).ok()?;
         read_reply(&Box::pin(client.call(Kind::Partition, body, FOLLOWER_TIMEOUT)).await.ok()?).ok()
+    }
+
+    /// Sets what [`Leaders::traffic_of`] returns for this node.
+    pub(crate) fn publish_traffic(&self, traffic: NodeTraffic) {
+        *self.own.traffic.lock() = traffic;
+    }
+
+    /// The latest traffic of a node. `None` if it has no answer in time.
+    pub(crate) async fn traffic_of(&self, node: NodeId) -> Option<NodeTraffic> {
+        if self.is_me(node) {
+            return Some(self.own.traffic.lock().clone());
+        }
+        let (traffic, _) = self.ask_follower(node, &PartitionCall::Traffic).await?;
+        Some(traffic)
     }
 
     /// Reads from the in-sync followers, one after the other, because the leader's log is damaged. `None` if none has

@@ -305,11 +305,11 @@ impl Log {
         }
     }
 
-    /// Counts what was sent to a reader. A node without a replica counts nothing.
+    /// Counts what was sent to a reader.
     pub(crate) fn count_read(&self, records: u64, bytes: u64) {
         match self {
             Self::Local(partition) => partition.counts().read(records, bytes),
-            Self::Routed(log) => log.replica().into_iter().for_each(|replica| replica.counts().read(records, bytes)),
+            Self::Routed(log) => log.count_read(records, bytes),
         }
     }
 

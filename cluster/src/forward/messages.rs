@@ -116,6 +116,8 @@ pub(crate) enum PartitionCall {
     Trim { of: PartitionRef, before: u64 },
     /// Returns the offset up to which the replica of the called node is compacted. Since cluster version 6.
     CompactedEnd { of: PartitionRef },
+    /// Returns the latest traffic of the called node. Earlier releases refuse it.
+    Traffic,
 }
 
 /// The end of the log that a replica needs for a read of committed records; `None` for other reads. `high_watermark`

@@ -17,7 +17,7 @@ use super::log_state::LogState;
 use super::messages::{Generation, PartitionCall, PartitionRef, Search, markers_end};
 use crate::error::Error;
 use crate::metadata::image::MetadataImage;
-use crate::partition::{Partition, PartitionOffsets, RoleChange};
+use crate::partition::{PartitionOffsets, RoleChange};
 use crate::stored::{Batches as _, ReadRange};
 
 /// The time between two looks at a log that its leader cannot open.
@@ -143,9 +143,8 @@ impl RoutedLog {
         state_in(image, &self.of).is_ok_and(|state| state.leader.is_none())
     }
 
-    /// This node's replica, if it has one.
-    pub(super) fn replica(&self) -> Option<Arc<Partition>> {
-        self.leaders.own.registry.replica(self.of.id, self.of.partition)
+    pub(super) fn count_read(&self, records: u64, bytes: u64) {
+        self.leaders.own.registry.count_read(self.of.id, records, bytes);
     }
 
     /// Reads from this node's replica if that has the records, else from a follower in this node's rack, else from the

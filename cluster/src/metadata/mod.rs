@@ -40,6 +40,7 @@ pub mod producers;
 pub mod queue;
 pub mod quorum;
 pub mod rebuild;
+pub(crate) mod recent;
 mod records;
 pub mod secret;
 pub mod state;

@@ -108,7 +108,8 @@ impl PartitionRegistry {
         self.note_logs(opened).await;
 
         let keyless_records = known.map_or(0, |open| open.keyless_records.load(Ordering::Relaxed));
-        OpenTopic { topic: Arc::clone(topic), slots, keyless_records: AtomicU32::new(keyless_records) }
+        let counts = self.context.counts.of_topic(&topic.name);
+        OpenTopic { topic: Arc::clone(topic), slots, counts, keyless_records: AtomicU32::new(keyless_records) }
     }
 
     /// Saves with one write that logs exist. Otherwise each first append would rewrite the whole checkpoint.
@@ -247,7 +248,12 @@ impl PartitionRegistry {
         let keyless_records = AtomicU32::new(known.keyless_records.load(Ordering::Relaxed));
         let mut slots = known.slots.clone();
         slots.insert(index, slot);
-        *known = Arc::new(OpenTopic { topic: Arc::clone(&known.topic), slots, keyless_records });
+        *known = Arc::new(OpenTopic {
+            topic: Arc::clone(&known.topic),
+            slots,
+            counts: known.counts.clone(),
+            keyless_records,
+        });
         self.topics.store(Arc::new(topics));
         self.context.role_changes.send_modify(|changes| *changes += 1);
     }

@@ -59,6 +59,7 @@ impl Slot {
 pub(super) struct OpenTopic {
     pub(super) topic: Arc<Topic>,
     pub(super) slots: HashMap<PartitionIndex, Slot>,
+    pub(super) counts: Counts,
     /// Records without a key, counted to spread them over the partitions.
     pub(super) keyless_records: AtomicU32,
 }
@@ -252,6 +253,24 @@ impl PartitionRegistry {
     pub(crate) async fn wait_for_version(&self, version: u64) {
         // An error is impossible: the sender belongs to `self`.
         let _ = self.version.subscribe().wait_for(|current| *current >= version).await;
+    }
+
+    /// Counts what was sent to a reader of a topic, whether this node has a replica or not.
+    pub(crate) fn count_read(&self, topic: TopicId, records: u64, bytes: u64) {
+        if let Some(open) = self.topics.load().get(&topic) {
+            open.counts.read(records, bytes);
+        }
+    }
+
+    /// Calls `describe` with each topic, the oldest first, its counters and its open partitions.
+    pub(crate) fn map_topics<T>(&self, describe: impl Fn(&Topic, &Counts, Vec<&Arc<Partition>>) -> T) -> Vec<T> {
+        let topics = self.topics.load();
+        let mut by_age = Vec::from_iter(topics.values());
+        by_age.sort_unstable_by_key(|open| (open.topic.created_at, open.topic.id.get()));
+        let described = by_age
+            .into_iter()
+            .map(|open| describe(&open.topic, &open.counts, open.slots.values().filter_map(Slot::partition).collect()));
+        described.collect()
     }
 
     /// All open partitions with their topics.

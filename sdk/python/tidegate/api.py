@@ -78,6 +78,7 @@ OPERATIONS = {
     "setQuota": Operation('PUT', '/v1/security/quotas', 'always', True, 'application/json'),
     "createSession": Operation('POST', '/v1/security/session', 'never', True, None),
     "deleteSession": Operation('DELETE', '/v1/security/session', 'always', False, None),
+    "getSignInMethods": Operation('GET', '/v1/security/sign-in', 'always', True, None),
     "createTicket": Operation('POST', '/v1/security/tickets', 'never', True, 'application/json'),
     "listTokens": Operation('GET', '/v1/security/tokens', 'always', True, None),
     "createToken": Operation('POST', '/v1/security/tokens', 'always', True, 'application/json'),
@@ -487,6 +488,11 @@ class Api:
     def delete_session(self) -> None:
         """Sign out a browser."""
         result: None = self._send(Call(OPERATIONS["deleteSession"]))
+        return result
+
+    def get_sign_in_methods(self) -> types.SignInMethods:
+        """List the ways to sign in."""
+        result: types.SignInMethods = self._send(Call(OPERATIONS["getSignInMethods"]))
         return result
 
     def create_ticket(self, body: types.CreateTicket) -> types.Ticket:
@@ -1084,6 +1090,11 @@ class AsyncApi:
     async def delete_session(self) -> None:
         """Sign out a browser."""
         result: None = await self._send(Call(OPERATIONS["deleteSession"]))
+        return result
+
+    async def get_sign_in_methods(self) -> types.SignInMethods:
+        """List the ways to sign in."""
+        result: types.SignInMethods = await self._send(Call(OPERATIONS["getSignInMethods"]))
         return result
 
     async def create_ticket(self, body: types.CreateTicket) -> types.Ticket:

@@ -158,6 +158,15 @@ class CallerDetail(TypedDict):
     token_id: NotRequired[str]
 
 
+class ClusterChange(TypedDict):
+    "A change of a node, a topic or the cluster's configs."
+
+    kind: str
+    node_id: NotRequired[int]
+    timestamp: int
+    topic: NotRequired[str]
+
+
 class ClusterConfig(TypedDict):
     'The configs of the cluster.'
 
@@ -182,6 +191,7 @@ class ClusterDetail(TypedDict):
 class ClusterStats(TypedDict):
     'The numbers of the cluster.'
 
+    changes: list["ClusterChange"]
     nodes: list["NodeStats"]
     partition_count: int
     topic_count: int
@@ -1504,6 +1514,22 @@ class SettledRecords(TypedDict):
     results: list["VerdictResult"]
 
 
+class SignInMethods(TypedDict):
+    'The ways to sign in, besides a token.'
+
+    password: bool
+    providers: list["SignInProvider"]
+
+
+class SignInProvider(TypedDict):
+    'An OpenID provider. A page gets an access token there with an authorization code and PKCE (RFC 7636), and sends it to `createSession`.'
+
+    client_id: str
+    issuer: str
+    name: str
+    scope: str
+
+
 class SigningSecret(TypedDict):
     'A new secret.'
 
@@ -1630,6 +1656,7 @@ class TopicStatsItem(TypedDict):
     rates: "TrafficRates"
     records: int
     size_bytes: int
+    under_replicated_partitions: int
     unwritable_partitions: int
 
 

@@ -147,6 +147,8 @@ export interface Api {
   createSession(request?: CallOptions): Promise<types.TokenDetail>;
   /** Sign out a browser. */
   deleteSession(request?: CallOptions): Promise<undefined>;
+  /** List the ways to sign in. */
+  getSignInMethods(request?: CallOptions): Promise<types.SignInMethods>;
   /** Get a ticket. */
   createTicket(request: { body: types.CreateTicket | string } & CallOptions): Promise<types.Ticket>;
   /** List tokens and keys. */
@@ -315,6 +317,7 @@ export const OPERATIONS: Record<keyof Api, Operation> = {
   setQuota: ["PUT", "/v1/security/quotas", "always", true],
   createSession: ["POST", "/v1/security/session", "never", true],
   deleteSession: ["DELETE", "/v1/security/session", "always", false],
+  getSignInMethods: ["GET", "/v1/security/sign-in", "always", true],
   createTicket: ["POST", "/v1/security/tickets", "never", true],
   listTokens: ["GET", "/v1/security/tokens", "always", true],
   createToken: ["POST", "/v1/security/tokens", "always", true],

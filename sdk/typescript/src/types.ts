@@ -201,6 +201,18 @@ export type CallerDetail = {
   token_id?: string;
 };
 
+/** A change of a node, a topic or the cluster's configs. */
+export type ClusterChange = {
+  /** `node-added`, `node-online`, `node-stopping`, `node-down`, `node-drained`, `node-undrained`, `node-removed`, `topic-created`, `topic-changed`, `topic-deleted` or `config-changed`. Later versions may add kinds. */
+  kind: string;
+  /** The node, for the kinds that begin with `node-`. */
+  node_id?: number;
+  /** When the answering node has seen it, in ms since 1970-01-01 UTC. */
+  timestamp: number;
+  /** The topic, for the kinds that begin with `topic-`. */
+  topic?: string;
+};
+
 /** The configs of the cluster. */
 export type ClusterConfig = {
   /** All configs by name: `num.partitions`, and the defaults for topic configs under the names that Kafka's brokers use. */
@@ -233,6 +245,8 @@ export type ClusterDetail = {
 
 /** The numbers of the cluster. */
 export type ClusterStats = {
+  /** The last 100 changes that the answering node has seen since its start, the newest first. */
+  changes: Array<ClusterChange>;
   /** The nodes, ordered by id. */
   nodes: Array<NodeStats>;
   /** The number of their partitions. */
@@ -2068,6 +2082,26 @@ export type SettledRecords = {
   results: Array<VerdictResult>;
 };
 
+/** The ways to sign in, besides a token. */
+export type SignInMethods = {
+  /** Whether any user has a password. */
+  password: boolean;
+  /** The OpenID providers that have `auth.jwt.<name>.console.client.id`. */
+  providers: Array<SignInProvider>;
+};
+
+/** An OpenID provider. A page gets an access token there with an authorization code and PKCE (RFC 7636), and sends it to `createSession`. */
+export type SignInProvider = {
+  /** The id of the console at the provider. */
+  client_id: string;
+  /** Its issuer, which is the base URL of OpenID discovery. */
+  issuer: string;
+  /** Its name in the configuration. */
+  name: string;
+  /** The scopes to ask for, separated by spaces. */
+  scope: string;
+};
+
 /** A new secret. */
 export type SigningSecret = {
   /** The secret that signs the queue's pushes. It is never shown again. */
@@ -2235,6 +2269,8 @@ export type TopicStatsItem = {
   records: number;
   /** The size of the segments in bytes. */
   size_bytes: number;
+  /** Number of partitions with fewer in-sync replicas than replicas. */
+  under_replicated_partitions: number;
   /** Number of partitions that are read-only or offline. */
   unwritable_partitions: number;
 };

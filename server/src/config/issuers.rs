@@ -24,6 +24,8 @@ pub const ISSUER_DEFINITIONS: &[Definition] = &[
     define("auth.jwt.<name>.audience.claim", Kind::Text, "aud", "The claim with the audience, such as client_id for Amazon Cognito. If a token has aud too, both must match."),
     define("auth.jwt.<name>.ca.file", Kind::Text, "", "A PEM file with the authorities of the identity provider's certificate; by default those of the system."),
     define("auth.jwt.<name>.clock.skew.ms", int(0, 3_600_000), "60000", "Time for which a token is accepted after its exp and before its nbf, in ms."),
+    define("auth.jwt.<name>.console.client.id", Kind::Text, "", "The id of the console as a public client of the identity provider. With it, the console offers to sign in there."),
+    define("auth.jwt.<name>.console.scope", Kind::Text, "openid", "The scopes that the console asks for, separated by spaces."),
     define("auth.jwt.<name>.groups.claim", Kind::Text, "groups", "The claim with the caller's groups, a list or one text. Dots lead into objects, as in realm_access.roles; empty means no groups."),
     define("auth.jwt.<name>.issuer", Kind::Text, "", "The exact iss of the identity provider's tokens. Required."),
     define("auth.jwt.<name>.jwks.file", Kind::Text, "", "A file with the identity provider's keys as a JWKS. It is read in place of each fetch."),
@@ -96,5 +98,7 @@ fn issuer(name: &str, settings: &[Setting]) -> Result<IssuerConfig, String> {
         groups_claim: values.optional("auth.jwt.<name>.groups.claim").map(str::to_owned),
         prefix: values.text("auth.jwt.<name>.principal.prefix").to_owned(),
         clock_skew: Duration::from_millis(values.number("auth.jwt.<name>.clock.skew.ms")),
+        console_client_id: values.optional("auth.jwt.<name>.console.client.id").map(str::to_owned),
+        console_scope: values.text("auth.jwt.<name>.console.scope").to_owned(),
     })
 }

@@ -311,6 +311,8 @@ fn every_source_names_issuers() {
         groups_claim: Some("groups".to_owned()),
         prefix: "corp/".to_owned(),
         clock_skew: Duration::from_secs(60),
+        console_client_id: None,
+        console_scope: "openid".to_owned(),
     }];
     let environment =
         env(&[("TIDEGATE_AUTH_JWT_CORP_ISSUER", "https://id.example.org"), ("TIDEGATE_AUTH_JWT_CORP_AUDIENCE", "a,b")]);

@@ -12,9 +12,11 @@ mod lost_files;
 mod members;
 mod partitions;
 mod power_cuts;
+mod rebalance;
 mod replicas;
 mod restores;
 mod standing;
+mod stats;
 mod unknown_end;
 mod upgrades;
 

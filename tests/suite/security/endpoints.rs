@@ -18,7 +18,7 @@ const ANY_ID: &str = "0199f0a8-5b1e-7c3d-8f2a-1b2c3d4e5f60";
 const EVERYTHING: [&str; 4] =
     ["allow all topic *", "allow all group *", "allow all transactional_id *", "allow all cluster"];
 /// The only operations that need no credential.
-const PUBLIC: [&str; 3] = ["getLiveness", "getOpenApi", "getReadiness"];
+const PUBLIC: [&str; 4] = ["getLiveness", "getOpenApi", "getReadiness", "getSignInMethods"];
 /// The only operations that need a credential and no right.
 const FOR_EVERY_USER: &str = "getLimits listNodes getNode listTopics listTopicStats kafkaRestListTopics listGroups listGroupStats \
                               getCaller createToken listTokens revokeToken createTicket createSession deleteSession \

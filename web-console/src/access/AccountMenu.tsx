@@ -1,8 +1,7 @@
-// The caller's name in the header, with the way to the page of access and out of the session.
+// The caller's name in the header, with the way out of the session.
 
 import { Button, Menu } from '@mantine/core';
 import { useMutation } from '@tanstack/react-query';
-import { Link } from '@tanstack/react-router';
 import { UserRound } from 'lucide-react';
 import { call, type Caller, callerQuery, deleteSession, queries } from '../api';
 import { t } from '../lib/text';
@@ -24,9 +23,6 @@ export function AccountMenu({ caller: { principal, method } }: { caller: Caller 
       </Menu.Target>
       <Menu.Dropdown maw="20rem">
         <Menu.Label>{principal}</Menu.Label>
-        <Menu.Item component={Link} to="/access">
-          {t('Access')}
-        </Menu.Item>
         {/* A certificate, or a header that a proxy adds, comes again with the next request. */}
         {method === 'token' && <Menu.Item onClick={() => signOut.mutate()}>{t('Sign out')}</Menu.Item>}
       </Menu.Dropdown>

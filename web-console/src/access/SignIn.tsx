@@ -1,12 +1,13 @@
 // Takes the place of every page while there is no session. The URL stays, so the page that was asked for follows.
 
-import { Alert, Button, Group, SegmentedControl, Stack, Text, TextInput, Title } from '@mantine/core';
+import { Alert, Button, Divider, Group, SegmentedControl, Stack, Text, TextInput, Title } from '@mantine/core';
 import { useDocumentTitle } from '@mantine/hooks';
-import { useMutation } from '@tanstack/react-query';
-import { useState } from 'react';
-import { call, callerQuery, createSession, isProblem, queries } from '../api';
+import { useMutation, useQuery } from '@tanstack/react-query';
+import { useEffect, useState } from 'react';
+import { call, callerQuery, createSession, getSignInMethods, isProblem, ONCE, queries } from '../api';
 import { t } from '../lib/text';
 import { Failure } from '../ui/Failure';
+import { begin, finish, hasReturned } from './openId';
 
 function authorization(form: FormData): string {
   const text = (name: string) => String(form.get(name));
@@ -15,18 +16,26 @@ function authorization(form: FormData): string {
   return `Basic ${btoa(String.fromCharCode(...new TextEncoder().encode(`${text('username').trim()}:${text('password')}`)))}`;
 }
 
+/** The node answers with a cookie that scripts cannot read. The page keeps no secret. */
+async function startSession(Authorization: string) {
+  await call(createSession({ headers: { Authorization } }));
+  await queries.refetchQueries(callerQuery);
+  if (!queries.getQueryData(callerQuery.queryKey)?.caller) throw new Error(t('The browser has not kept the cookie of the session.'));
+}
+
 export function SignIn({ hasEnded }: { hasEnded: boolean }) {
   useDocumentTitle(`${t('Sign in')} · Tidegate`);
-  const [method, setMethod] = useState('password');
-  // The node answers with a cookie that scripts cannot read. The secret is only in the form.
-  const signIn = useMutation({
-    gcTime: 0,
-    mutationFn: async (form: HTMLFormElement) => {
-      await call(createSession({ headers: { Authorization: authorization(new FormData(form)) } }));
-      await queries.refetchQueries(callerQuery);
-      if (!queries.getQueryData(callerQuery.queryKey)?.caller) throw new Error(t('The browser has not kept the cookie of the session.'));
-    },
-  });
+  const methods = useQuery({ ...ONCE, queryKey: ['sign-in'], queryFn: () => call(getSignInMethods()) });
+  // A node of an earlier release does not say what it has.
+  const { password: hasPasswords = true, providers = [] } = methods.data ?? {};
+  const [chosen, setMethod] = useState('password');
+  const method = hasPasswords ? chosen : 'token';
+  const signIn = useMutation({ gcTime: 0, mutationFn: (form: HTMLFormElement) => startSession(authorization(new FormData(form))) });
+  const leaving = useMutation({ mutationFn: begin });
+  const returning = useMutation({ gcTime: 0, mutationFn: async () => startSession(`Bearer ${await finish()}`) });
+  useEffect(() => void (hasReturned() && returning.mutate()), []);
+  if (methods.isPending) return null;
+
   const isRefused = isProblem(signIn.error) && signIn.error.status === 401;
   const field = { required: true, withAsterisk: false, maxLength: 16_384 };
   return (
@@ -42,14 +51,23 @@ export function SignIn({ hasEnded }: { hasEnded: boolean }) {
         {t('Sign in')}
       </Title>
       {hasEnded && !signIn.error && <Alert color="yellow">{t('Your session has ended.')}</Alert>}
-      <SegmentedControl
-        value={method}
-        onChange={(method) => (setMethod(method), signIn.reset())}
-        data={[
-          { value: 'password', label: t('With a password') },
-          { value: 'token', label: t('With a token') },
-        ]}
-      />
+      {providers.map((provider) => (
+        <Button key={provider.name} loading={leaving.isPending || returning.isPending} onClick={() => leaving.mutate(provider)}>
+          {t('Sign in with {name}', { name: provider.name })}
+        </Button>
+      ))}
+      <Failure error={leaving.error ?? returning.error} />
+      {providers.length > 0 && <Divider label={t('or')} />}
+      {hasPasswords && (
+        <SegmentedControl
+          value={method}
+          onChange={(method) => (setMethod(method), signIn.reset())}
+          data={[
+            { value: 'password', label: t('With a password') },
+            { value: 'token', label: t('With a token') },
+          ]}
+        />
+      )}
       {method === 'password' ? (
         <>
           <TextInput {...field} name="username" label={t('User')} autoComplete="username" autoCapitalize="none" autoFocus />
@@ -64,13 +82,15 @@ export function SignIn({ hasEnded }: { hasEnded: boolean }) {
         <Failure error={signIn.error} />
       )}
       <Group grow>
-        <Button type="submit" loading={signIn.isPending}>
+        <Button type="submit" variant={providers.length > 0 ? 'default' : undefined} loading={signIn.isPending}>
           {t('Sign in')}
         </Button>
       </Group>
-      <Text size="xs" c="dimmed">
-        {t("The first token is in the file admin.token in the node's data directory.")}
-      </Text>
+      {method === 'token' && (
+        <Text size="xs" c="dimmed">
+          {t("The first token is in admin.token in a node's data directory, or in the file of auth.admin.token.file.")}
+        </Text>
+      )}
     </Stack>
   );
 }

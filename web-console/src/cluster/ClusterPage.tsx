@@ -1,27 +1,28 @@
-// The cluster: its faults, its nodes, its moves, and its rates of the last hour.
+// The cluster: its faults, its nodes and its moves.
 
-import { Alert, Badge, Button, Group, Progress, Text } from '@mantine/core';
+import { Badge, Button, Group, Text } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
 import { Link } from '@tanstack/react-router';
-import { call, type ClusterDetail, clusterQuery, type ClusterStats, getClusterStats, type NodeDetail, type NodeStats } from '../api';
+import { type ClusterDetail, clusterQuery, type ClusterStats, clusterStatsQuery, type NodeDetail, type NodeStats } from '../api';
 import { bytes, count, perSecond } from '../lib/format';
 import { curl, tidegate } from '../lib/shell';
 import { t } from '../lib/text';
 import { useDialog } from '../lib/url';
-import { TrafficCharts } from '../ui/Chart';
 import { CopyMenu } from '../ui/Copy';
 import { Amount, DataTable } from '../ui/DataTable';
 import { Loaded } from '../ui/Failure';
 import { Figures, Page, Section } from '../ui/Page';
 import { Faults } from './Faults';
+import { Healthy, Troubles } from './Health';
 import { ElectDialog, SpreadButtons } from './leaders';
 import { SpreadDialog } from './moveDialogs';
 import { Moves, useMoves } from './Moves';
-import { DrainDialog, isDrained, NodeState, useBrokers } from './nodes';
+import { Disk, DrainDialog, isDrained, NodeState, ReplaceDialog, useBrokers } from './nodes';
+import { nodeTroubles } from './troubles';
 
 export function ClusterPage() {
   const cluster = useQuery(clusterQuery);
-  const stats = useQuery({ queryKey: ['cluster-stats'], queryFn: () => call(getClusterStats()) });
+  const stats = useQuery(clusterStatsQuery);
   return (
     <Page
       title={t('Cluster')}
@@ -43,7 +44,7 @@ export function ClusterPage() {
 
 function Cluster({ cluster, stats }: { cluster: ClusterDetail; stats: ClusterStats }) {
   const { current } = stats.traffic;
-  const dialog = useDialog<'spread' | 'elect' | `${'drain' | 'undrain'}-${number}`>();
+  const dialog = useDialog<'spread' | 'elect' | `${'drain' | 'undrain' | 'replace'}-${number}`>();
   const [kind, id] = dialog.name?.split('-') ?? [];
   const isCluster = useBrokers().length > 1;
   const moves = useMoves(isCluster);
@@ -55,16 +56,22 @@ function Cluster({ cluster, stats }: { cluster: ClusterDetail; stats: ClusterSta
     return <Amount value={percent} format={(percent) => `${percent > 0 ? '+' : ''}${percent} %`} />;
   };
   const fault = (value: number) => <span className={value ? 'bad' : undefined}>{count(value)}</span>;
-  const drain = (row: NodeDetail) =>
-    row.roles.includes('broker') &&
-    (row.state === 'online' || isDrained(row)) && (
-      <Button size="compact-sm" variant="default" onClick={() => dialog.open(`${isDrained(row) ? 'undrain' : 'drain'}-${row.node_id}`)}>
-        {isDrained(row) ? t('Undrain') : t('Drain')}
+  const action = (row: NodeDetail) => {
+    const button = (kind: 'drain' | 'undrain' | 'replace', label: string) => (
+      <Button size="compact-sm" variant="default" onClick={() => dialog.open(`${kind}-${row.node_id}`)}>
+        {label}
       </Button>
     );
+    if (row.state === 'fenced') return button('replace', t('Replace'));
+    if (isDrained(row)) return button('undrain', t('Undrain'));
+    return isCluster && row.roles.includes('broker') && row.state === 'online' && button('drain', t('Drain'));
+  };
+  const troubles = nodeTroubles(cluster);
+  const chosen = rows.find((row) => String(row.node_id) === id);
   return (
     <>
-      <Summary cluster={cluster} />
+      {troubles.length + cluster.health.fault_count === 0 && <Healthy />}
+      <Troubles troubles={troubles} />
       <Faults health={cluster.health} />
       <Figures
         items={[
@@ -72,12 +79,11 @@ function Cluster({ cluster, stats }: { cluster: ClusterDetail; stats: ClusterSta
           [t('Topics'), count(stats.topic_count)],
           [t('Partitions'), count(stats.partition_count)],
           [t('Offline'), fault(cluster.offline_partitions)],
-          [t('Under-replicated'), fault(cluster.under_replicated_partitions)],
+          [t('Lack a replica'), fault(cluster.under_replicated_partitions)],
           [t('Written'), perSecond(bytes(current.bytes_in))],
           [t('Read'), perSecond(bytes(current.bytes_out))],
         ]}
       />
-      <TrafficCharts history={stats.traffic} />
       <Section title={t('Nodes')} actions={isCluster && <SpreadButtons />}>
         <DataTable
           label={t('Nodes')}
@@ -124,8 +130,8 @@ function Cluster({ cluster, stats }: { cluster: ClusterDetail; stats: ClusterSta
               isMinor: isCluster,
               cell: (row) => <Amount value={row.stats?.size_bytes} format={bytes} />,
             },
-            { title: t('Disk'), isMinor: isCluster, cell: (row) => <Disk {...row.stats} /> },
-            ...(isCluster ? [{ title: t('Action'), isNumber: true, cell: drain }] : []),
+            { title: t('Disk'), isMinor: isCluster, cell: (row) => <Disk stats={row.stats} /> },
+            ...(rows.length > 1 ? [{ title: t('Action'), isNumber: true, cell: action }] : []),
           ]}
         />
       </Section>
@@ -133,39 +139,10 @@ function Cluster({ cluster, stats }: { cluster: ClusterDetail; stats: ClusterSta
       {isCluster && kind === 'spread' && <SpreadDialog />}
       {isCluster && kind === 'elect' && <ElectDialog />}
       {isCluster && (kind === 'drain' || kind === 'undrain') && <DrainDialog node={Number(id)} undo={kind === 'undrain'} />}
+      {kind === 'replace' && chosen && <ReplaceDialog node={chosen} />}
       <Text size="xs" c="dimmed">
         {t('Cluster id {id} · metadata version {version}', { id: cluster.cluster_id ?? '–', version: String(cluster.metadata_version) })}
       </Text>
-    </>
-  );
-}
-
-/** Faults are those of disks and logs. A cluster without faults can still lack a node or replicas. */
-function Summary({ cluster }: { cluster: ClusterDetail }) {
-  const { under_replicated_partitions: late, offline_partitions: offline } = cluster;
-  const warnings = [
-    cluster.controller === undefined && t('There is no controller.'),
-    ...cluster.nodes.map(
-      ({ node_id, state }) => state === 'fenced' && t('Node {id} is starting or does not answer.', { id: String(node_id) }),
-    ),
-    offline > 0 && t('{n} {n|partition is|partitions are} offline.', { n: offline }),
-    late > 0 && t('{n} {n|partition has|partitions have} replicas that are not in sync.', { n: late }),
-  ].filter(Boolean);
-  if (warnings.length === 0 && cluster.health.fault_count > 0) return null;
-  return (
-    <Alert color={offline ? 'red' : warnings.length ? 'yellow' : 'green'} role="status" py="xs">
-      {warnings.join(' ') || t('Healthy. All partitions take writes.')}
-    </Alert>
-  );
-}
-
-function Disk({ disk_free_bytes: free, disk_total_bytes: total }: Partial<NodeStats>) {
-  if (free === undefined || !total) return <span className="dimmed">–</span>;
-  const used = 100 - (100 * free) / total;
-  return (
-    <>
-      <Text size="xs">{t('{free} free of {total}', { free: bytes(free), total: bytes(total) })}</Text>
-      <Progress size="sm" value={Math.round(used)} color={used > 90 ? 'red' : undefined} aria-label={t('Disk')} />
     </>
   );
 }

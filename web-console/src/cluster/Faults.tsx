@@ -4,37 +4,16 @@ import { Alert, Text } from '@mantine/core';
 import { TriangleAlert } from 'lucide-react';
 import type { Health } from '../api';
 import { time } from '../lib/format';
-import { type Message, t } from '../lib/text';
+import { t } from '../lib/text';
 import { TopicLink } from '../ui/Page';
-
-const TITLES: Record<string, Message> = {
-  'node-unconfirmed': 'A node serves no requests',
-  'metadata-differs': 'The metadata of two nodes differs',
-  'no-controller': 'A node reaches no controller',
-  'node-silent': 'A node does not answer',
-  'partition-offline': 'A partition is offline',
-  'no-leader': 'A partition is offline',
-  'partition-read-only': 'A partition takes no writes',
-  'not-enough-replicas': 'A partition takes no writes',
-  'replica-diverged': 'A replica has records that its leader lacks',
-  'replica-damaged': 'A replica is damaged',
-  'link-cut': 'Two nodes do not reach each other',
-  'disk-stalled': 'A partition takes no writes',
-  'disk-full': 'The disk is full',
-  'compaction-failed': 'A compaction has failed',
-};
+import { describeFault } from './troubles';
 
 export function Faults({ health, limit = 100 }: { health: Health; limit?: number }) {
-  const shown = health.faults.slice(0, limit);
+  const shown = health.faults.slice(0, limit).map((fault) => ({ ...fault, ...describeFault(fault) }));
   return (
     <>
-      {shown.map(({ code, node_id: node, topic, partition, since, detail, advice }) => (
-        <Alert
-          key={[code, node, topic, partition].join()}
-          color="red"
-          icon={<TriangleAlert />}
-          title={TITLES[code] ? t(TITLES[code]) : code}
-        >
+      {shown.map(({ code, node_id: node, topic, partition, since, detail, title, next }) => (
+        <Alert key={[code, node, topic, partition].join()} color="red" icon={<TriangleAlert />} title={title}>
           <Text size="sm">
             {node !== undefined && `${t('Node {id}', { id: String(node) })} · `}
             {topic && (
@@ -48,7 +27,7 @@ export function Faults({ health, limit = 100 }: { health: Health; limit?: number
             {detail}
           </Text>
           <Text size="sm" mt={4}>
-            {t('Advice: {advice}', { advice })}
+            <b>{t('Next step:')}</b> {next}
           </Text>
         </Alert>
       ))}

@@ -10,6 +10,7 @@ import { DataTable } from '../ui/DataTable';
 import { notify } from '../ui/Dialog';
 import { Failure } from '../ui/Failure';
 import { Section } from '../ui/Page';
+import { Status } from '../ui/Status';
 
 const [LISTED_PARTITIONS, LISTED_ENDED] = [3, 10];
 const WRAPPING = { root: { height: 'auto' }, label: { whiteSpace: 'normal', textAlign: 'left' } } as const;
@@ -55,9 +56,9 @@ export function Moves({ moves }: { moves: ReassignmentDetail[] }) {
             title: t('State'),
             cell: (row) => (
               <Group gap="xs" justify="space-between">
-                <span className={isRunning(row) ? 'warning' : row.state === 'completed' ? 'good' : 'dimmed'}>
+                <Status tone={isRunning(row) ? 'warning' : row.state === 'completed' ? 'good' : 'neutral'}>
                   {states[row.state] ?? row.state}
-                </span>
+                </Status>
                 {isRunning(row) && (
                   <Button
                     size="compact-sm"

@@ -1,6 +1,6 @@
 // One consumer group: its trend, its members, and how far it is in each partition.
 
-import { Alert, Badge, Button, NativeSelect, SimpleGrid, Text } from '@mantine/core';
+import { Alert, Badge, Button, NativeSelect, Text } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
 import { Link, useNavigate, useParams } from '@tanstack/react-router';
 import { History, Trash } from 'lucide-react';
@@ -20,13 +20,14 @@ import { compact, count, duration, perSecond } from '../lib/format';
 import { curl, tidegate } from '../lib/shell';
 import { t } from '../lib/text';
 import { useDialog } from '../lib/url';
-import { Chart } from '../ui/Chart';
+import { Chart, Charts } from '../ui/Chart';
 import { CopyMenu } from '../ui/Copy';
 import { Amount, DataTable } from '../ui/DataTable';
 import { Dialog, notify } from '../ui/Dialog';
 import { Loaded } from '../ui/Failure';
 import { Figures, Page, Section, TopicLink } from '../ui/Page';
 import { ResetDialog } from './ResetDialog';
+import { ALERT_COLOURS } from '../ui/Status';
 import { trend } from './trend';
 
 export function GroupPage() {
@@ -70,7 +71,7 @@ export function GroupPage() {
 
 function Summary({ group, history }: { group: GroupDetail; history: GroupHistory }) {
   const unavailable = group.partitions.filter((it) => it.lag_records === undefined).length;
-  const { tone, summary, reason } = trend({
+  const { tone, summary, reason, next } = trend({
     ...history,
     lag_records: group.lag_records,
     member_count: group.members.length,
@@ -79,8 +80,8 @@ function Summary({ group, history }: { group: GroupDetail; history: GroupHistory
   const states: Record<string, string> = { empty: t('Empty'), reconciling: t('Rebalancing'), stable: t('Stable') };
   return (
     <>
-      <Alert role="status" color={{ good: 'green', warning: 'yellow', bad: 'red' }[tone]} title={summary}>
-        {reason}
+      <Alert role="status" color={ALERT_COLOURS[tone]} title={summary}>
+        {reason} {next}
       </Alert>
       <Figures
         items={[
@@ -92,7 +93,7 @@ function Summary({ group, history }: { group: GroupDetail; history: GroupHistory
           [t('State'), states[group.state] ?? group.state],
         ]}
       />
-      <SimpleGrid cols={{ base: 1, md: 2 }}>
+      <Charts title={t('Trend')}>
         <Chart title={t('Lag in records')} history={history} format={compact} series={[[t('Lag'), (it) => it.lag_records]]} />
         <Chart
           title={t('Records per second')}
@@ -103,7 +104,7 @@ function Summary({ group, history }: { group: GroupDetail; history: GroupHistory
             [t('Read'), (it) => it.read],
           ]}
         />
-      </SimpleGrid>
+      </Charts>
     </>
   );
 }

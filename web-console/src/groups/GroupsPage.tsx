@@ -11,6 +11,7 @@ import { CopyMenu } from '../ui/Copy';
 import { Amount, DataTable, NameFilter, useListQuery } from '../ui/DataTable';
 import { Empty, Loaded } from '../ui/Failure';
 import { Page, TopicLink } from '../ui/Page';
+import { Status } from '../ui/Status';
 import { trend } from './trend';
 
 export function GroupsPage() {
@@ -27,6 +28,23 @@ export function GroupsPage() {
   );
 }
 
+export function GroupLink({ group }: { group: string }) {
+  return (
+    <Link to="/groups/$group" params={{ group }} className="name" title={group}>
+      {group}
+    </Link>
+  );
+}
+
+export function GroupTrend({ group }: { group: GroupStatsItem }) {
+  const { tone, summary, reason } = trend(group);
+  return (
+    <Status tone={tone} title={reason}>
+      {summary}
+    </Status>
+  );
+}
+
 /** All groups, or those of one topic. */
 export function GroupTable({ topic }: { topic?: string }) {
   const query = { ...useListQuery(['lag', 'name', 'members']), topic };
@@ -36,14 +54,6 @@ export function GroupTable({ topic }: { topic?: string }) {
     placeholderData: keepPreviousData,
   });
   const seesAll = useSeesAll();
-  const verdict = (row: GroupStatsItem) => {
-    const { tone, summary, reason } = trend(row);
-    return (
-      <span className={`trend ${tone}`} title={reason}>
-        {summary}
-      </span>
-    );
-  };
   return (
     <Loaded query={groups}>
       {({ items, total }) =>
@@ -68,13 +78,9 @@ export function GroupTable({ topic }: { topic?: string }) {
               {
                 title: t('Group'),
                 sort: 'name',
-                cell: ({ group_id: group }) => (
-                  <Link to="/groups/$group" params={{ group }} className="name" title={group}>
-                    {group}
-                  </Link>
-                ),
+                cell: (row) => <GroupLink group={row.group_id} />,
               },
-              { title: t('Trend'), cell: verdict },
+              { title: t('Trend'), cell: (row) => <GroupTrend group={row} /> },
               {
                 title: t('Topics'),
                 isMinor: true,

@@ -3,8 +3,10 @@
 import type { GroupStatsItem } from '../api';
 import { count, duration } from '../lib/format';
 import { t } from '../lib/text';
+import type { Tone } from '../ui/Status';
 
-export type Trend = { tone: 'good' | 'warning' | 'bad'; summary: string; reason: string };
+/** `next` is what the reader can do, if the group needs that. */
+export type Trend = { tone: Tone; summary: string; reason: string; next?: string };
 type Facts = Pick<GroupStatsItem, 'lag_records' | 'member_count' | 'current' | 'stalled_seconds' | 'unavailable_partitions'>;
 
 /** A lag that is read within this time is the usual one of a busy group, in seconds. */
@@ -22,12 +24,22 @@ export function trend({
   if (n > 0) return { tone: 'bad', summary: t('Lag unknown'), reason: t('{n} of its partitions {n|is|are} not available.', { n }) };
   if (lag === 0) return { tone: 'good', summary: t('Caught up'), reason: t('The group has read all records.') };
   if (read === 0 && members === 0)
-    return { tone: 'bad', summary: t('Stopped: no members'), reason: t('No consumer is running, so nobody reads the records.') };
+    return {
+      tone: 'bad',
+      summary: t('Stopped: no members'),
+      reason: t('No consumer is running, so nobody reads the records.'),
+      next: t('Start its consumers, or delete the group if nobody needs it.'),
+    };
   if (stalled >= STUCK) {
     const reason = t('The group has members, but they have committed nothing for {time}. They may hang at a record.', {
       time: duration(stalled),
     });
-    return { tone: 'bad', summary: t('Stuck: no commits'), reason };
+    return {
+      tone: 'bad',
+      summary: t('Stuck: no commits'),
+      reason,
+      next: t('Read the log of its consumers, and restart them. The page of the group leads to the record that is next.'),
+    };
   }
   const reason = t('In the last 30 seconds it has read {read} records per second, and {written} were written.', {
     read: count(read),
@@ -36,5 +48,5 @@ export function trend({
   if (read === 0) return { tone: 'warning', summary: t('Waiting for a commit'), reason };
   if (lag <= read * USUAL_LAG) return { tone: 'good', summary: t('Keeping up'), reason };
   if (read > written) return { tone: 'warning', summary: t('Caught up in {time}', { time: duration(lag / (read - written)) }), reason };
-  return { tone: 'bad', summary: t('Falling behind: too slow'), reason };
+  return { tone: 'bad', summary: t('Falling behind: too slow'), reason, next: t('Start more consumers, up to one for each partition.') };
 }

@@ -1,12 +1,7 @@
 // The texts about nodes, replicas and leaders in Simplified Chinese. They are a part of zh.ts.
 
 export const replication = {
-  'There is no controller.': '当前没有控制器。',
-  'Node {id} is starting or does not answer.': '节点 {id} 正在启动或没有响应。',
-  '{n} {n|partition has|partitions have} replicas that are not in sync.': '{n} 个分区有未同步的副本。',
-  '{n} {n|partition is|partitions are} offline.': '{n} 个分区离线。',
   'Node {id}': '节点 {id}',
-  Fenced: '已隔离',
   Stopping: '停止中',
   Draining: '排空中',
   Drained: '已排空',
@@ -14,8 +9,6 @@ export const replication = {
   Undrain: '取消排空',
   'The node keeps its replicas. It leads only partitions that no other node can lead, also after a restart.':
     '节点保留其副本。只有其他节点都无法担任主副本时，它才会担任；重启后仍然如此。',
-  'The node can lead again. It gets its partitions back with the next election of preferred leaders.':
-    '节点可以再次担任主副本。下一次选举首选主副本时，它会收回自己的分区。',
   'out of sync': '未同步',
   'being added': '添加中',
   'being removed': '移除中',
@@ -55,4 +48,13 @@ export const replication = {
   'Acknowledged records can be lost': '已确认的记录可能丢失',
   'The records that the new leader lacks are lost for good. Nothing is lost if you wait for a complete replica.':
     '新的主副本缺少的记录将永久丢失。如果等待完整的副本恢复，则不会丢失记录。',
+  Down: '宕机',
+  'Address for other nodes': '供其他节点访问的地址',
+  'Check its address below, and confirm.': '核对下方的地址，然后确认。',
+  'Node {id} is a member again, and copies its replicas.': '节点 {id} 已重新加入，正在复制其副本。',
+  Replace: '替换',
+  'Replace a node only if its data is lost. Otherwise start it again.': '仅在节点数据丢失时替换它，否则请重新启动它。',
+  'Start a node with the id {id} and an empty data directory.': '使用 ID {id} 和空的数据目录启动一个节点。',
+  'The node can lead again. It gets its partitions back within a minute.': '该节点可以重新担任领导者，其分区将在一分钟内交还。',
+  'Lack a replica': '缺少副本',
 };

@@ -1,12 +1,14 @@
 // The texts of the console in Simplified Chinese, by their English text.
 
 import { access } from './access.zh';
+import { overview } from './overview.zh';
 import { queues } from './queues.zh';
 import { replication } from './replication.zh';
 import { transactions } from './transactions.zh';
 
 export const zh = {
   ...access,
+  ...overview,
   ...replication,
   ...queues,
   ...transactions,
@@ -37,7 +39,6 @@ export const zh = {
   Topics: '主题',
   Groups: '消费组',
   Cluster: '集群',
-  '{n} {n|fault|faults}': '{n} 个故障',
   'The node does not answer': '节点没有响应',
   'What you see is from {time}. The console keeps trying.': '当前显示的是 {time} 的数据。控制台会继续重试。',
   Preferences: '偏好设置',
@@ -47,11 +48,9 @@ export const zh = {
   Dark: '深色',
   'Time zone': '时区',
   'Local ({zone})': '本地（{zone}）',
-  'Healthy. All partitions take writes.': '状态健康。所有分区均可写入。',
   Nodes: '节点',
   Partitions: '分区',
   Offline: '离线',
-  'Under-replicated': '副本不足',
   Written: '写入',
   Read: '读取',
   Node: '节点',
@@ -68,7 +67,6 @@ export const zh = {
   '{free} free of {total}': '可用 {free}，共 {total}',
   'Partition {partition}': '分区 {partition}',
   'since {time}': '始于 {time}',
-  'Advice: {advice}': '建议：{advice}',
   'and {n} more': '另有 {n} 个',
   'A partition is offline': '有分区离线',
   'A partition takes no writes': '有分区无法写入',
@@ -175,7 +173,6 @@ export const zh = {
   'Open offset {offset} of partition {partition}': '打开分区 {partition} 的偏移量 {offset}',
   '{size}; open the record to load it': '{size}；打开记录后加载',
   'The search is complete.': '搜索已完成。',
-  'The page is full.': '本页已满。',
   'Paused after 10 seconds.': '已搜索 10 秒，现已暂停。',
   'You have stopped the search.': '你已停止搜索。',
   'The search has failed.': '搜索失败。',
@@ -334,10 +331,6 @@ export const zh = {
   'Bytes per second': '每秒字节数',
   Copied: '已复制',
   'The browser does not allow copying': '浏览器不允许复制',
-  Copy: '复制',
-  Link: '链接',
-  'As curl': 'curl 命令',
-  'As command line': '命令行',
   'The command line cannot do this search': '命令行不支持此搜索',
   'Previous page': '上一页',
   'Next page': '下一页',
@@ -366,4 +359,17 @@ export const zh = {
   'A topic can be trimmed only if its cleanup.policy has delete.': '只有 cleanup.policy 包含 delete 的主题才能裁剪。',
   'The next try continues after them.': '重试时将从这些记录之后继续。',
   'Replay all': '全部重放',
+  'Copy link or command': '复制链接或命令',
+  'Copy value or link': '复制值或链接',
+  'Copy the commands': '复制这些命令',
+  'Copy the curl command': '复制 curl 命令',
+  'Copy the link': '复制链接',
+  'Copy the tidegate command': '复制 tidegate 命令',
+  'Copy the value': '复制值',
+  Find: '查找',
+  'More follow at the end of the list.': '滚动到列表末尾可加载更多。',
+  Rates: '速率',
+  'Show as columns:': '显示为列：',
+  'Time range': '时间范围',
+  '{n} of {total} records': '{total} 条记录中的 {n} 条',
 };

@@ -1,6 +1,6 @@
 // One queue: its figures, the keys that hold up records, its records, and its pushes.
 
-import { Alert, Button, Code, SimpleGrid, Text } from '@mantine/core';
+import { Alert, Button, Code, Text } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
 import { useNavigate, useParams } from '@tanstack/react-router';
 import { Pause, Play, Trash } from 'lucide-react';
@@ -10,7 +10,7 @@ import { compact, count, duration, time } from '../lib/format';
 import { curl, tidegate } from '../lib/shell';
 import { t } from '../lib/text';
 import { useDialog } from '../lib/url';
-import { Chart } from '../ui/Chart';
+import { Chart, Charts } from '../ui/Chart';
 import { CopyMenu } from '../ui/Copy';
 import { DataTable } from '../ui/DataTable';
 import { Dialog, notify } from '../ui/Dialog';
@@ -106,7 +106,7 @@ function Rates({ status, at }: { status: QueueStatus; at: number }) {
   });
   const history = { interval_ms: 5_000, samples };
   return (
-    <SimpleGrid cols={{ base: 1, md: 2 }}>
+    <Charts title={t('Trend')}>
       <Chart
         title={t('Open records')}
         history={history}
@@ -125,7 +125,7 @@ function Rates({ status, at }: { status: QueueStatus; at: number }) {
           [t('Dead letters'), (it) => it.died],
         ]}
       />
-    </SimpleGrid>
+    </Charts>
   );
 }
 

@@ -1,7 +1,7 @@
 // The list of queues.
 
 import { Button, Group, NativeSelect, Text, TextInput } from '@mantine/core';
-import { useQuery } from '@tanstack/react-query';
+import { queryOptions, useQuery } from '@tanstack/react-query';
 import { Link, useNavigate } from '@tanstack/react-router';
 import { Plus } from 'lucide-react';
 import { useState } from 'react';
@@ -28,8 +28,18 @@ async function allQueues(): Promise<QueueDetail[]> {
   return all;
 }
 
+export const queuesQuery = queryOptions({ queryKey: ['queues'], queryFn: allQueues });
+
+export function QueueLink({ queue }: { queue: string }) {
+  return (
+    <Link to="/queues/$queue" params={{ queue }} className="name" title={queue}>
+      {queue}
+    </Link>
+  );
+}
+
 export function QueuesPage() {
-  const query = useQuery({ queryKey: ['queues'], queryFn: allQueues });
+  const query = useQuery(queuesQuery);
   const [{ q = '' }] = useQueryState<'q'>();
   const dialog = useDialog<'create'>();
   const rows = query.data?.filter((row) => [row.name, ...row.topics].some((name) => name.includes(q))) ?? [];
@@ -68,11 +78,6 @@ function columns(): Column<QueueDetail>[] {
     isNumber: true,
     cell: ({ status }: QueueDetail) => <Amount value={status && of(status)} format={format} />,
   });
-  const name = ({ name: queue }: QueueDetail) => (
-    <Link to="/queues/$queue" params={{ queue }} className="name" title={queue}>
-      {queue}
-    </Link>
-  );
   const topics = ({ topics: [first, ...others] }: QueueDetail) => (
     <span className="whole">
       {first ? <TopicLink topic={first} /> : '–'}{' '}
@@ -80,7 +85,7 @@ function columns(): Column<QueueDetail>[] {
     </span>
   );
   return [
-    { title: t('Queue'), cell: name },
+    { title: t('Queue'), cell: (row) => <QueueLink queue={row.name} /> },
     { title: t('State'), cell: (row) => <QueueState queue={row} /> },
     { title: t('Topics'), isMinor: true, cell: topics },
     figure(t('Ready'), (it) => it.ready + it.unread, false),

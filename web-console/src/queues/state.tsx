@@ -2,11 +2,12 @@
 
 import type { QueueDetail } from '../api';
 import { t } from '../lib/text';
+import { Status } from '../ui/Status';
 
 export function QueueState({ queue: { paused, status } }: { queue: QueueDetail }) {
-  if (paused) return <span className="trend warning">{t('Paused')}</span>;
-  if (!status) return <span className="trend bad">{t('No answer')}</span>;
-  return status.stalls.length > 0 ? <span className="trend bad">{t('Stalled')}</span> : <span className="trend good">{t('Running')}</span>;
+  if (paused) return <Status tone="warning">{t('Paused')}</Status>;
+  if (!status) return <Status tone="bad">{t('No answer')}</Status>;
+  return status.stalls.length > 0 ? <Status tone="bad">{t('Stalled')}</Status> : <Status tone="good">{t('Running')}</Status>;
 }
 
 export const recordStates = (): Record<string, string> => ({

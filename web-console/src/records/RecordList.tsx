@@ -9,10 +9,13 @@ import { timeZone } from '../lib/preferences';
 import { t } from '../lib/text';
 import { useQueryState } from '../lib/url';
 import { useTopic } from '../topics/topic';
+import { ColouredJson, fieldsOf, useColumns } from './columns';
 import { describeGroupRecord } from './groupRecord';
 import { idOf, type Row } from './record';
 
 const PREVIEW_CHARACTERS = 300;
+/** More rows are loaded when the reader is so near to the end. */
+const ROWS_AHEAD = 20;
 
 type Props = {
   rows: Row[];
@@ -20,9 +23,11 @@ type Props = {
   onSelect: (ids: ReadonlySet<string>) => void;
   /** The user has begun to look at the rows, so they must stop moving. */
   onLook?: () => void;
+  /** Loads more rows. Absent if there are none, and while it runs. */
+  onEnd?: () => void;
 };
 
-export function RecordList({ rows, selected, onSelect, onLook }: Props) {
+export function RecordList({ rows, selected, onSelect, onLook, onEnd }: Props) {
   const [{ record, mark, dialog }, change] = useQueryState<'record' | 'mark' | 'dialog'>();
   const scroller = useRef<HTMLDivElement>(null);
   // As in style.css.
@@ -35,6 +40,9 @@ export function RecordList({ rows, selected, onSelect, onLook }: Props) {
     scrollPaddingEnd: height,
   });
   useEffect(() => list.measure(), [height]);
+  const isAtEnd = (list.range?.endIndex ?? -Infinity) >= rows.length - ROWS_AHEAD;
+  useEffect(() => void (isAtEnd && onEnd?.()), [isAtEnd, onEnd]);
+  const [columns] = useColumns();
 
   const open = (row: Row, replace = false) => (onLook?.(), change({ record: idOf(row) }, replace));
   const step = (by: number) => {
@@ -70,11 +78,18 @@ export function RecordList({ rows, selected, onSelect, onLook }: Props) {
             onChange={({ target }) => select(rows.map(idOf), target.checked)}
           />
         </div>
-        {[t('Partition'), t('Offset'), `${t('Time')} (${timeZone()})`, t('Key'), t('Value')].map((title) => (
+        {[t('Partition'), t('Offset'), `${t('Time')} (${timeZone()})`, t('Key')].map((title) => (
           <div key={title} role="columnheader" title={title}>
             {title}
           </div>
         ))}
+        <div role="none" className="values">
+          {(columns.length > 0 ? columns : [t('Value')]).map((title, index) => (
+            <div key={index} role="columnheader" title={title}>
+              {title}
+            </div>
+          ))}
+        </div>
       </div>
       <div role="rowgroup" className="body" style={{ height: list.getTotalSize() }}>
         {list.getVirtualItems().map(({ index, start }) => {
@@ -107,8 +122,8 @@ export function RecordList({ rows, selected, onSelect, onLook }: Props) {
               <div role="cell" className="mono">
                 {(row.key ?? row.key_base64)?.slice(0, PREVIEW_CHARACTERS) ?? <span className="dimmed">–</span>}
               </div>
-              <div role="cell" className="mono">
-                <Preview row={row} />
+              <div role="none" className="values mono">
+                <Values row={row} columns={columns} />
               </div>
             </div>
           );
@@ -116,6 +131,23 @@ export function RecordList({ rows, selected, onSelect, onLook }: Props) {
       </div>
     </div>
   );
+}
+
+/** A value that has no fields takes the place of all columns. */
+function Values({ row, columns }: { row: Row; columns: string[] }) {
+  const fields = columns.length > 0 ? fieldsOf(row) : undefined;
+  if (!fields?.size) {
+    return (
+      <div role="cell">
+        <Preview row={row} />
+      </div>
+    );
+  }
+  return columns.map((name, index) => (
+    <div key={index} role="cell">
+      <ColouredJson text={fields.get(name)?.slice(0, PREVIEW_CHARACTERS) ?? '–'} />
+    </div>
+  ));
 }
 
 function Preview({ row }: { row: Row }) {
@@ -129,5 +161,6 @@ function Preview({ row }: { row: Row }) {
         <i className="dimmed">base64</i> {base64.slice(0, PREVIEW_CHARACTERS)}
       </>
     );
-  return (value ?? text)?.slice(0, PREVIEW_CHARACTERS) ?? <i className="dimmed">{t('Tombstone')}</i>;
+  if (value !== undefined) return <ColouredJson text={value.slice(0, PREVIEW_CHARACTERS)} />;
+  return text?.slice(0, PREVIEW_CHARACTERS) ?? <i className="dimmed">{t('Tombstone')}</i>;
 }

@@ -8,6 +8,7 @@ import { toInteger, useDialog, useQueryState } from '../lib/url';
 import { useTopic } from '../topics/topic';
 import { CopyMenu } from '../ui/Copy';
 import { Empty, Failure } from '../ui/Failure';
+import { ColumnChoice } from './columns';
 import { idOf, type Row } from './record';
 import { RecordDrawer } from './RecordDrawer';
 import { RecordList } from './RecordList';
@@ -48,11 +49,19 @@ function SearchResults({ selection }: { selection: Selection }) {
   const reasons = {
     running: '',
     end: t('The search is complete.'),
-    limit: t('The page is full.'),
+    limit: t('More follow at the end of the list.'),
     time: t('Paused after 10 seconds.'),
     stopped: t('You have stopped the search.'),
     failed: t('The search has failed.'),
   };
+  const isBrowsing = !isFiltered && ['running', 'limit', 'end'].includes(state);
+  const browsing = ranges && (
+    <Text size="sm" role="status" c="dimmed">
+      {state === 'end'
+        ? t('{n} {n|record|records}', { n: rows.length })
+        : t('{n} of {total} records', { n: rows.length, total: scanned + remaining })}
+    </Text>
+  );
   const status = (
     <>
       {state === 'running' && <Loader size="xs" aria-hidden />}
@@ -74,7 +83,13 @@ function SearchResults({ selection }: { selection: Selection }) {
     </>
   );
   return (
-    <Results rows={rows} selection={selection} status={status} keyPartition={keyPartition}>
+    <Results
+      rows={rows}
+      selection={selection}
+      status={isBrowsing ? browsing : status}
+      keyPartition={keyPartition}
+      onEnd={state === 'limit' ? goOn : undefined}
+    >
       {isFiltered && state !== 'end' && ranges && (
         <Progress size="xs" value={Math.floor((100 * scanned) / (scanned + remaining || 1))} aria-label={t('Scanned')} />
       )}
@@ -154,9 +169,17 @@ function LiveResults({ selection }: { selection: Selection }) {
   );
 }
 
-type Props = { rows: Row[]; selection: Selection; status: ReactNode; keyPartition?: number; onLook?: () => void; children: ReactNode };
+type Props = {
+  rows: Row[];
+  selection: Selection;
+  status: ReactNode;
+  keyPartition?: number;
+  onLook?: () => void;
+  onEnd?: () => void;
+  children: ReactNode;
+};
 
-function Results({ rows, selection, status, keyPartition, onLook, children }: Props) {
+function Results({ rows, selection, status, keyPartition, onLook, onEnd, children }: Props) {
   const topic = useTopic();
   const dialog = useDialog<'replay' | 'replay-all'>();
   const [{ record }] = useQueryState<'record'>();
@@ -200,7 +223,8 @@ function Results({ rows, selection, status, keyPartition, onLook, children }: Pr
         </Group>
       </Group>
       {children}
-      {rows.length > 0 && <RecordList rows={rows} selected={selected} onSelect={setSelected} onLook={onLook} />}
+      <ColumnChoice rows={rows} />
+      {rows.length > 0 && <RecordList rows={rows} selected={selected} onSelect={setSelected} onLook={onLook} onEnd={onEnd} />}
       {/* The selection is not in the URL. Without it, a link must not replay more. */}
       {dialog.name === 'replay' && (record || chosen.length > 0) && (
         <ReplayDialog source={record ? { id: record } : { rows: oldestFirst }} />

@@ -17,6 +17,7 @@ import { useWaits, type Wait, WaitsFor } from '../transactions/Waits';
 import { CopyMenu } from '../ui/Copy';
 import { Amount, type Column, DataTable } from '../ui/DataTable';
 import { Section } from '../ui/Page';
+import { Status } from '../ui/Status';
 import { sizeBytes, useTopic } from './topic';
 
 type DialogName = 'partitions' | 'spread' | 'elect' | `${'move' | 'transfer' | 'unclean'}-${number}`;
@@ -109,7 +110,7 @@ function State({ state, wait }: { state: string; wait?: Wait }) {
         <WaitsFor wait={wait} />
       </span>
     );
-  return <span className={state === 'online' ? 'good' : 'bad'}>{states[state] ?? state}</span>;
+  return <Status tone={state === 'online' ? 'good' : 'bad'}>{states[state] ?? state}</Status>;
 }
 
 function PartitionMenu({ row: { partition, leader }, isMoving }: { row: PartitionDetail; isMoving: boolean }) {

@@ -15,6 +15,7 @@ import { Loaded } from '../ui/Failure';
 import { Page } from '../ui/Page';
 import { CreateDialog, DeleteDialog, PartitionsDialog } from './dialogs';
 import { hasMarkers, offsetCount, sizeBytes, TopicContext } from './topic';
+import { TopicState } from './TopicState';
 import { TrimDialog } from './TrimDialog';
 
 const countText = (topic: TopicDetail) => (hasMarkers(topic) ? '{n} {n|offset|offsets}' : '{n} {n|record|records}');
@@ -48,9 +49,18 @@ export function TopicPage() {
       </Button>
     </>
   );
+  const mark = query.data && (
+    <TopicState
+      unwritable={query.data.partitions.filter((it) => it.state !== 'online').length}
+      underReplicated={
+        query.data.partitions.filter((it) => it.in_sync_replicas.length < Math.min(it.replicas.length, query.data.replication_factor))
+          .length
+      }
+    />
+  );
   const tab = { params, activeOptions: { exact: true, includeSearch: false } };
   return (
-    <Page title={params.topic} parent={{ to: '/topics', label: t('Topics') }} actions={actions}>
+    <Page title={params.topic} parent={{ to: '/topics', label: t('Topics') }} mark={mark} actions={actions}>
       <Loaded query={query}>
         {(topic) => (
           <TopicContext value={topic} key={topic.topic_id}>

@@ -1,6 +1,6 @@
 // The list of topics, with size, rate and lag. The node filters, sorts and pages it.
 
-import { Badge, Button, Checkbox, Group, Text } from '@mantine/core';
+import { Button, Checkbox, Group, Text } from '@mantine/core';
 import { keepPreviousData, useQuery } from '@tanstack/react-query';
 import { Plus, Trash } from 'lucide-react';
 import { useState } from 'react';
@@ -14,6 +14,7 @@ import { Amount, DataTable, NameFilter, useListQuery } from '../ui/DataTable';
 import { Empty, Loaded } from '../ui/Failure';
 import { Page, TopicLink } from '../ui/Page';
 import { CreateDialog, DeleteManyDialog } from './dialogs';
+import { TopicState } from './TopicState';
 
 export function TopicsPage() {
   const [{ internal }, change] = useQueryState<'internal' | 'page'>();
@@ -88,14 +89,13 @@ export function TopicsPage() {
                         checked={selected.includes(row.name)}
                         onChange={({ target }) => select(row.name, target.checked)}
                       />
-                      <TopicLink topic={row.name} />{' '}
-                      {row.unwritable_partitions > 0 && (
-                        <Badge color="red.9" tt="none">
-                          {t('Takes no writes')}
-                        </Badge>
-                      )}
+                      <TopicLink topic={row.name} />
                     </>
                   ),
+                },
+                {
+                  title: t('State'),
+                  cell: (row) => <TopicState unwritable={row.unwritable_partitions} underReplicated={row.under_replicated_partitions} />,
                 },
                 { title: t('Partitions'), sort: 'partitions', isNumber: true, isMinor: true, cell: (row) => count(row.partition_count) },
                 {
@@ -105,7 +105,13 @@ export function TopicsPage() {
                   isMinor: true,
                   cell: (row) => <Amount value={row.records} format={count} />,
                 },
-                { title: t('Size'), sort: 'size', isNumber: true, cell: (row) => <Amount value={row.size_bytes} format={bytes} /> },
+                {
+                  title: t('Size'),
+                  sort: 'size',
+                  isNumber: true,
+                  isMinor: true,
+                  cell: (row) => <Amount value={row.size_bytes} format={bytes} />,
+                },
                 { title: t('Written'), sort: 'rate', isNumber: true, cell: (row) => <Amount value={row.rates.records_in} format={rate} /> },
                 { title: t('Read'), isNumber: true, isMinor: true, cell: (row) => <Amount value={row.rates.records_out} format={rate} /> },
                 { title: t('Groups'), isNumber: true, isMinor: true, cell: (row) => <Amount value={row.group_count} format={count} /> },

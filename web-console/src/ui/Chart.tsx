@@ -1,20 +1,53 @@
-// Line charts of the node's samples.
+// Line charts of the last hour's samples.
 
-import { Center, SimpleGrid, Text, Title, useComputedColorScheme } from '@mantine/core';
+import { Center, SegmentedControl, SimpleGrid, Text, Title, useComputedColorScheme } from '@mantine/core';
 import { useElementSize } from '@mantine/hooks';
-import { useEffect, useRef } from 'react';
+import { type ReactNode, useEffect, useRef } from 'react';
 import UPlot from 'uplot';
 import 'uplot/dist/uPlot.min.css';
 import type { TrafficHistory } from '../api';
-import { bytes, compact, time } from '../lib/format';
+import { bytes, compact, duration, time } from '../lib/format';
 import { timeZone } from '../lib/preferences';
 import { t } from '../lib/text';
+import { useQueryState } from '../lib/url';
+import { Section } from './Page';
 
 const HEIGHT = 170;
 const COLOURS = {
-  light: { lines: ['#0b7285', '#d9480f'], text: '#5c636a', grid: '#e9ecef' },
-  dark: { lines: ['#3bc9db', '#ffa94d'], text: '#adb5bd', grid: '#373a40' },
+  light: { lines: ['#0b7285', '#7048e8'], text: '#5c636a', grid: '#e9ecef' },
+  dark: { lines: ['#3bc9db', '#b197fc'], text: '#adb5bd', grid: '#373a40' },
 };
+
+/** The choices of the time range, in minutes. */
+const RANGES = ['5', '15', '60'];
+const GRID_LINES = 4;
+
+function useRange() {
+  const [{ range }, change] = useQueryState<'range'>();
+  return [RANGES.find((it) => it === range) ?? '15', (range: string) => change({ range }, true)] as const;
+}
+
+/** The smallest round distance of grid lines that reaches `max`. For bytes, powers of two are round. */
+function roundStep(max: number, isBinary: boolean): number {
+  const least = Math.max(1, max / GRID_LINES);
+  if (isBinary) return 2 ** Math.ceil(Math.log2(least));
+  const magnitude = 10 ** Math.floor(Math.log10(least));
+  return magnitude * ([1, 2, 5].find((digit) => digit * magnitude >= least) ?? 10);
+}
+
+/** Charts side by side, with the choice of their time range. */
+export function Charts({ title, children }: { title: string; children: ReactNode }) {
+  const [range, setRange] = useRange();
+  const choices = RANGES.map((value) => ({ value, label: duration(Number(value) * 60) }));
+  return (
+    <Section
+      title={title}
+      actions={<SegmentedControl size="xs" aria-label={t('Time range')} data={choices} value={range} onChange={setRange} />}
+    >
+      <SimpleGrid cols={{ base: 1, md: 2 }}>{children}</SimpleGrid>
+    </Section>
+  );
+}
 
 type Props<Sample> = {
   title: string;
@@ -29,6 +62,8 @@ export function Chart<Sample extends { timestamp?: number }>({ title, history, s
   const holder = useRef<HTMLDivElement>(null);
   const plot = useRef<UPlot>(undefined);
   const hasLine = history.samples.length > 1;
+  const [range] = useRange();
+  const step = (max: number) => roundStep(max, format === bytes);
 
   useEffect(() => {
     if (!width || !hasLine || !holder.current) return;
@@ -39,7 +74,7 @@ export function Chart<Sample extends { timestamp?: number }>({ title, history, s
       height: HEIGHT,
       tzDate: (seconds) => UPlot.tzDate(new Date(seconds * 1000), timeZone()),
       cursor: { y: false, drag: { x: false, y: false } },
-      scales: { y: { range: (_plot, _min, max) => [0, Math.max(max * 1.1, 4)] } },
+      scales: { y: { range: (_plot, _min, max) => [0, Math.max(2, Math.ceil(max / step(max))) * step(max)] } },
       axes: [
         {
           ...axis,
@@ -47,7 +82,7 @@ export function Chart<Sample extends { timestamp?: number }>({ title, history, s
           space: 80,
           values: (_plot, ticks, _axis, _space, step) => ticks.map((tick) => clock(tick, step < 60 ? 19 : 16)),
         },
-        { ...axis, size: 64, values: (_plot, ticks) => ticks.map(format) },
+        { ...axis, size: 68, incrs: (_plot, _axis, _min, max) => [step(max)], space: 20, values: (_plot, ticks) => ticks.map(format) },
       ],
       series: [
         { label: t('Time'), value: (plot, seconds) => clock(seconds ?? plot.data[0].at(-1) ?? 0) },
@@ -66,8 +101,10 @@ export function Chart<Sample extends { timestamp?: number }>({ title, history, s
   }, [width, colours, hasLine]);
 
   useEffect(() => {
+    const start = (history.samples.at(-1)?.timestamp ?? 0) - Number(range) * 60_000;
+    const samples = history.samples.filter(({ timestamp = 0 }) => timestamp >= start);
     // A missing sample interrupts the line.
-    const points = history.samples.flatMap((sample, index, all) => {
+    const points = samples.flatMap((sample, index, all) => {
       const [at, before] = [sample.timestamp ?? 0, all[index - 1]?.timestamp ?? Infinity];
       return at - before > 2.5 * history.interval_ms
         ? [
@@ -78,7 +115,7 @@ export function Chart<Sample extends { timestamp?: number }>({ title, history, s
     });
     const lines = series.map(([, value]) => points.map(({ sample }) => (sample && value(sample)) ?? null));
     if (hasLine) plot.current?.setData([points.map(({ at }) => at / 1000), ...lines]);
-  }, [history, width, colours, hasLine]);
+  }, [history, range, width, colours, hasLine]);
 
   return (
     <figure className="panel chart" aria-label={title}>
@@ -101,7 +138,7 @@ export function Chart<Sample extends { timestamp?: number }>({ title, history, s
 
 export function TrafficCharts({ history }: { history: TrafficHistory }) {
   return (
-    <SimpleGrid cols={{ base: 1, md: 2 }}>
+    <Charts title={t('Rates')}>
       <Chart
         title={t('Records per second')}
         history={history}
@@ -120,6 +157,6 @@ export function TrafficCharts({ history }: { history: TrafficHistory }) {
           [t('Read'), (it) => it.bytes_out],
         ]}
       />
-    </SimpleGrid>
+    </Charts>
   );
 }

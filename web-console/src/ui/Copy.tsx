@@ -23,17 +23,29 @@ export function CopyMenu({ commands: { curl, tidegate }, value, size }: { comman
     <Menu>
       <Menu.Target>
         <Button size={size} variant="default" leftSection={<Copy />}>
-          {t('Copy')}
+          {value === undefined ? t('Copy link or command') : t('Copy value or link')}
         </Button>
       </Menu.Target>
       <Menu.Dropdown>
-        {value !== undefined && <Menu.Item onClick={() => copy(value)}>{t('Value')}</Menu.Item>}
-        <Menu.Item onClick={() => copy(location.href)}>{t('Link')}</Menu.Item>
-        <Menu.Item onClick={() => copy(curl)}>{t('As curl')}</Menu.Item>
+        {value !== undefined && <Menu.Item onClick={() => copy(value)}>{t('Copy the value')}</Menu.Item>}
+        <Menu.Item onClick={() => copy(location.href)}>{t('Copy the link')}</Menu.Item>
+        <Menu.Item onClick={() => copy(curl)}>{t('Copy the curl command')}</Menu.Item>
         <Menu.Item disabled={!tidegate} onClick={() => copy(tidegate ?? '')}>
-          {tidegate ? t('As command line') : t('The command line cannot do this search')}
+          {tidegate ? t('Copy the tidegate command') : t('The command line cannot do this search')}
         </Menu.Item>
       </Menu.Dropdown>
     </Menu>
+  );
+}
+
+/** A text to be pasted elsewhere. `label` says what it is. */
+export function Copyable({ text, label }: { text: string; label: string }) {
+  return (
+    <div>
+      <pre className="panel code mono">{text}</pre>
+      <Button mt="xs" variant="default" leftSection={<Copy />} onClick={() => copy(text)}>
+        {label}
+      </Button>
+    </div>
   );
 }

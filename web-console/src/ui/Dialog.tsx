@@ -15,6 +15,7 @@ type Props = {
   /** For a change that deletes data: the name that has to be typed. */
   confirm?: string;
   size?: string;
+  hasCancel?: boolean;
   children: ReactNode;
 };
 
@@ -27,7 +28,7 @@ export function useReturnedFocus() {
   );
 }
 
-export function Dialog({ title, action, change, isReady = true, confirm, size = 'lg', children }: Props) {
+export function Dialog({ title, action, change, isReady = true, confirm, size = 'lg', hasCancel = true, children }: Props) {
   const { close } = useDialog();
   const [typed, setTyped] = useState('');
   const canSubmit = isReady && (confirm === undefined || typed === confirm);
@@ -55,9 +56,11 @@ export function Dialog({ title, action, change, isReady = true, confirm, size = 
         )}
         <Failure error={change.error} />
         <Group justify="flex-end" gap="xs">
-          <Button variant="default" onClick={close}>
-            {t('Cancel')}
-          </Button>
+          {hasCancel && (
+            <Button variant="default" onClick={close}>
+              {t('Cancel')}
+            </Button>
+          )}
           <Button type="submit" color={confirm === undefined ? undefined : 'red.9'} disabled={!canSubmit} loading={change.isPending}>
             {action}
           </Button>

@@ -8,11 +8,13 @@ import type { ReactNode } from 'react';
 type Props = {
   title: string;
   parent?: { to: '/topics' | '/groups' | '/queues' | '/cluster'; label: string };
+  /** The state of the page's subject. */
+  mark?: ReactNode;
   actions?: ReactNode;
   children: ReactNode;
 };
 
-export function Page({ title, parent, actions, children }: Props) {
+export function Page({ title, parent, mark, actions, children }: Props) {
   useDocumentTitle(`${title} · Tidegate`);
   return (
     <Stack gap="md">
@@ -31,6 +33,7 @@ export function Page({ title, parent, actions, children }: Props) {
           <Title order={1} size="h3" lineClamp={2} title={title}>
             {title}
           </Title>
+          {mark}
         </Group>
         <Group gap="xs">{actions}</Group>
       </Group>

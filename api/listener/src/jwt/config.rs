@@ -44,6 +44,10 @@ pub struct IssuerConfig {
     pub prefix: String,
     /// The tolerance for `exp` and `nbf`.
     pub clock_skew: Duration,
+    /// The id of the console as a public client of the provider; `None` if people do not sign in with it.
+    pub console_client_id: Option<String>,
+    /// The scopes that the console asks for, separated by spaces.
+    pub console_scope: String,
 }
 
 impl IssuerConfig {
@@ -87,7 +91,16 @@ impl IssuerConfig {
                 "principal.prefix: a prefix has at most {PREFIX_BYTES_MAX} bytes and no control characters"
             ));
         }
+        if self.console_client_id.is_some() {
+            safe_url(&self.issuer).map_err(|problem| format!("issuer: {problem}"))?;
+        }
         self.check_source()
+    }
+
+    /// The origin that the console calls to sign in with this provider, if it does.
+    pub fn console_origin(&self) -> Option<String> {
+        self.console_client_id.as_ref()?;
+        Some(safe_url(&self.issuer).ok()?.origin().ascii_serialization())
     }
 
     /// Checks where the keys come from.

@@ -85,6 +85,11 @@ impl Issuers {
         Ok(Self { issuers, clock, cache: Mutex::default(), queued_checks, running_checks })
     }
 
+    /// The configuration of each issuer.
+    pub fn configs(&self) -> impl Iterator<Item = &IssuerConfig> {
+        self.issuers.iter().map(|issuer| &issuer.config)
+    }
+
     /// Verifies a token in compact form. Only a token with an unknown key waits for its provider, for at most 10 s.
     ///
     /// # Errors

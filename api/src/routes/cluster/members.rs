@@ -94,7 +94,8 @@ async fn drain_node(state: ApiState, path: NodePath, _: Query<NoParameters>) -> 
 
 /// End the draining of a node
 ///
-/// The node can be elected again. It gets its partitions back with the next election of preferred leaders.
+/// The node can be elected again. It gets its partitions back after 15 seconds, unless
+/// `auto.leader.rebalance.enable` is false.
 #[utoipa::path(
     post, path = "/v1/nodes/{node_id}/undrain", operation_id = "undrainNode", tag = "cluster", params(NodePath),
     responses(

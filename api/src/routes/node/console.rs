@@ -12,6 +12,7 @@ use axum::http::{HeaderMap, Uri};
 use axum::response::{IntoResponse, IntoResponseParts, Redirect, Response};
 use axum::routing::get;
 use flate2::read::GzDecoder;
+use tidegate_listener::jwt::IssuerConfig;
 use tidegate_types::ErrorCode;
 
 use crate::error::ApiError;
@@ -19,7 +20,7 @@ use crate::request::{ContentCoding, accepts_coding};
 use crate::state::ApiState;
 
 /// Allows only the page's own files and the node's API. The UI kit sets styles from scripts.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; connect-src 'self'; frame-ancestors 'none'; base-uri 'self'; form-action 'none'";
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; frame-ancestors 'none'; base-uri 'self'; form-action 'none'; connect-src 'self'";
 /// The page finds its files, its routes and the API relative to this element.
 const BASE: &str = r#"<base href="./""#;
 const CONTENT_TYPES: [(&str, &str); 3] =
@@ -40,10 +41,11 @@ async fn serve(state: ApiState, uri: Uri, headers: HeaderMap) -> Result<Response
     let packed = file(&state, name)?;
     if name != path || name == "index.html" {
         let base = format!(r#"<base href="./{}""#, "../".repeat(path.matches('/').count()));
+        let policy = policy(&state);
         let head = [
             (CONTENT_TYPE, "text/html; charset=utf-8"),
             (CACHE_CONTROL, "no-cache"),
-            (CONTENT_SECURITY_POLICY, POLICY),
+            (CONTENT_SECURITY_POLICY, &policy),
         ];
         return Ok((head, String::from_utf8_lossy(&unpack(packed)?).replacen(BASE, &base, 1)).into_response());
     }
@@ -56,6 +58,12 @@ async fn serve(state: ApiState, uri: Uri, headers: HeaderMap) -> Result<Response
         (VARY, ACCEPT_ENCODING.as_str()),
     ];
     respond(head, packed, &headers)
+}
+
+/// The page may also call the identity providers at which people sign in.
+fn policy(state: &ApiState) -> String {
+    let issuers = state.config().issuers.iter().flat_map(|issuers| issuers.configs());
+    issuers.filter_map(IssuerConfig::console_origin).fold(POLICY.to_owned(), |policy, origin| policy + " " + &origin)
 }
 
 /// Any page may import the client. Whether it may call the node is decided by `cors.origins`.

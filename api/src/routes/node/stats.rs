@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tidegate_cluster::{GroupOverview, GroupPace, NodeOverview, Rates, SAMPLE_INTERVAL, TopicOverview};
+use tidegate_cluster::{GroupOverview, GroupPace, NodeOverview, Rates, RecentChange, SAMPLE_INTERVAL, TopicOverview};
 use tidegate_types::{NodeId, Timestamp};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -97,7 +97,8 @@ struct GroupStatsQuery {
 
 /// Get the numbers of the cluster
 ///
-/// Returns the partitions and the disk of each node, and the rates of the last hour.
+/// Returns the partitions and the disk of each node, the rates of the last hour, and the latest changes. Rates are the
+/// sums over all nodes.
 #[utoipa::path(
     get, path = "/v1/stats/cluster", operation_id = "getClusterStats", tag = "stats",
     responses((status = 200, description = "The numbers", body = ClusterStats))
@@ -110,6 +111,7 @@ async fn get_cluster_stats(state: ApiState, _: Query<NoParameters>) -> Result<Js
         partition_count: image.topics.values().map(|topic| topic.partitions.len()).sum(),
         nodes: gateway.node_overviews().await.into_iter().map(NodeStats::new).collect(),
         traffic: TrafficHistory::new(gateway.rate_history(None)),
+        changes: gateway.recent_changes().into_iter().map(ClusterChange::new).collect(),
     }))
 }
 
@@ -270,7 +272,8 @@ struct TopicStatsPage {
 /// A topic with its numbers. Partitions that are offline count as empty.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
-    "name": "flights", "internal": false, "partition_count": 4, "unwritable_partitions": 0, "records": 336_776, "size_bytes": 104_857_600,
+    "name": "flights", "internal": false, "partition_count": 4, "unwritable_partitions": 0,
+    "under_replicated_partitions": 0, "records": 336_776, "size_bytes": 104_857_600,
     "rates": {"records_in": 0.0, "bytes_in": 0.0, "records_out": 0.0, "bytes_out": 0.0}, "group_count": 1, "lag_records": 12
 }))]
 struct TopicStatsItem {
@@ -282,6 +285,9 @@ struct TopicStatsItem {
     partition_count: u32,
     /// Number of partitions that are read-only or offline.
     unwritable_partitions: u32,
+    /// Number of partitions with fewer in-sync replicas than replicas.
+    #[schema(maximum = 9_007_199_254_740_991_i64)]
+    under_replicated_partitions: usize,
     /// The number of offsets from the earliest to the latest. A compacted topic has fewer records.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     records: u64,
@@ -382,7 +388,7 @@ struct GroupHistory {
 /// The numbers of the cluster.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
-    "topic_count": 1, "partition_count": 4, "nodes": [{"node_id": 1, "leader_count": 4, "replica_count": 4}],
+    "topic_count": 1, "partition_count": 4, "nodes": [{"node_id": 1, "leader_count": 4, "replica_count": 4}], "changes": [],
     "traffic": {"interval_ms": 5000, "current": {"records_in": 0.0, "bytes_in": 0.0, "records_out": 0.0, "bytes_out": 0.0}, "samples": []}
 }))]
 struct ClusterStats {
@@ -396,6 +402,29 @@ struct ClusterStats {
     nodes: Vec<NodeStats>,
     /// The rates of all topics together.
     traffic: TrafficHistory,
+    /// The last 100 changes that the answering node has seen since its start, the newest first.
+    changes: Vec<ClusterChange>,
+}
+
+/// A change of a node, a topic or the cluster's configs.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(example = json!({"timestamp": 1_763_709_600_000_i64, "kind": "node-down", "node_id": 3}))]
+struct ClusterChange {
+    /// When the answering node has seen it, in ms since 1970-01-01 UTC.
+    #[schema(maximum = 9_007_199_254_740_991_i64)]
+    timestamp: i64,
+    /// `node-added`, `node-online`, `node-stopping`, `node-down`, `node-drained`, `node-undrained`, `node-removed`,
+    /// `topic-created`, `topic-changed`, `topic-deleted` or `config-changed`. Later versions may add kinds.
+    #[schema(value_type = String)]
+    kind: &'static str,
+    /// The node, for the kinds that begin with `node-`.
+    #[schema(nullable = false, value_type = Option<u32>)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    node_id: Option<u64>,
+    /// The topic, for the kinds that begin with `topic-`.
+    #[schema(nullable = false)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    topic: Option<String>,
 }
 
 /// The numbers of a node.
@@ -467,6 +496,7 @@ impl TopicStatsItem {
             internal: overview.topic.name.is_internal(),
             partition_count: overview.topic.partition_count(),
             unwritable_partitions: overview.unwritable_partitions,
+            under_replicated_partitions: overview.under_replicated_partitions,
             records: overview.offsets,
             size_bytes: overview.size_bytes,
             rates: TrafficRates::new(None, overview.rates),
@@ -490,6 +520,12 @@ impl GroupStatsItem {
             stalled_seconds: overview.stalled.as_secs_f64(),
             current: GroupRates::new(None, overview.pace),
         }
+    }
+}
+
+impl ClusterChange {
+    fn new(RecentChange { at, kind, node, topic }: RecentChange) -> Self {
+        Self { timestamp: at.millis(), kind, node_id: node.map(NodeId::get), topic: topic.map(|name| name.to_string()) }
     }
 }
 

@@ -5,6 +5,7 @@ mod backup;
 mod logins;
 mod requests;
 mod responses;
+mod sign_in;
 mod tokens;
 mod usage;
 mod users;
@@ -20,5 +21,6 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
         .merge(usage::router())
         .merge(users::router())
         .merge(logins::router())
+        .merge(sign_in::router())
         .merge(acls::router())
 }

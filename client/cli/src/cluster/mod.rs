@@ -14,7 +14,8 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
 use crate::failure::Failure;
 use crate::invocation::Invocation;
-use crate::node::nodes_table;
+use crate::node_table::nodes_table;
+use crate::rebalance::{self, LeavingArguments, RebalanceArguments};
 use crate::syntax::time::{self, parse_positive_duration};
 use crate::terminal::output::{CellColor, Look, Output, paint};
 
@@ -32,6 +33,9 @@ pub(crate) enum ClusterCommand {
         after_help = "Examples:\n  tidegate cluster config get\n  tidegate cluster config set log.retention.hours=720"
     )]
     Config(config::ConfigCommand),
+    /// Spread replicas and leaders evenly over all nodes, and wait for that; --timeout limits the wait
+    #[command(after_help = "Examples:\n  tidegate cluster rebalance\n  tidegate cluster rebalance --throttle 100MiB")]
+    Rebalance(RebalanceArguments),
     #[command(flatten)]
     Members(members::MembersCommand),
 }
@@ -62,6 +66,9 @@ pub(crate) fn run(command: &ClusterCommand, invocation: &Invocation) -> Result<(
             ClusterCommand::Config(_) => Ok(()),
             ClusterCommand::Members(command) => {
                 invocation.watched(members::run(command, &invocation.client()?, &invocation.output)).await
+            }
+            ClusterCommand::Rebalance(arguments) => {
+                rebalance::run(arguments, &LeavingArguments::default(), invocation).await
             }
             ClusterCommand::Status => invocation.watched(status(client, &invocation.output)).await,
             ClusterCommand::Health(arguments) if arguments.watch || arguments.exit_when_healthy => {

@@ -110,6 +110,11 @@ impl Gateway {
         Ok(self.accounts())
     }
 
+    /// Whether any user has a password. Every caller may know that.
+    pub fn has_passwords(&self) -> bool {
+        self.accounts().users(None).any(|user| user.password.is_some())
+    }
+
     /// All groups of the caller.
     pub fn groups_of_caller(&self) -> Vec<Principal> {
         self.identity().all_groups(&self.accounts()).cloned().collect()

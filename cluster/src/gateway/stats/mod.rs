@@ -44,41 +44,34 @@ pub struct PartitionStats {
 }
 
 impl Gateway {
-    /// Every topic with an open partition on this node, the oldest first: new topics do not change the order of the
-    /// others.
+    /// Every topic with an open partition or with readers on this node, the oldest first: new topics do not change the
+    /// order of the others.
     pub fn topic_stats(&self) -> Vec<TopicStats> {
-        let mut open = self.broker.partitions().all_open();
-        let age = |topic: &Topic| (topic.created_at, topic.id.get());
-        open.sort_unstable_by_key(|(topic, partition)| (age(topic), partition.id().partition));
-        open.chunk_by(|(a, _), (b, _)| a.id == b.id)
-            .map(|partitions| {
-                let (topic, first) = &partitions[0];
-                // All partitions of a topic count in the same place.
-                let traffic = first.counts().traffic();
-                let stats = partitions.iter().map(|(_, partition)| PartitionStats {
-                    partition: partition.id().partition,
-                    log_start: partition.reader().log_start(),
-                    log_end: partition.offsets().log_end,
-                });
-                TopicStats {
-                    id: topic.id,
-                    topic: topic.name.clone(),
-                    records_in: traffic.records_in.load(Ordering::Relaxed),
-                    bytes_in: traffic.bytes_in.load(Ordering::Relaxed),
-                    records_out: traffic.records_out.load(Ordering::Relaxed),
-                    bytes_out: traffic.bytes_out.load(Ordering::Relaxed),
-                    size_bytes: partitions.iter().map(|(_, partition)| partition.reader().size_bytes()).sum(),
-                    partitions: stats.collect(),
-                }
-            })
-            .collect()
+        let mut topics = self.broker.partitions().map_topics(|topic, counts, mut partitions| {
+            partitions.sort_unstable_by_key(|partition| partition.id().partition);
+            let traffic = counts.traffic();
+            let stats = partitions.iter().map(|partition| PartitionStats {
+                partition: partition.id().partition,
+                log_start: partition.reader().log_start(),
+                log_end: partition.offsets().log_end,
+            });
+            TopicStats {
+                id: topic.id,
+                topic: topic.name.clone(),
+                records_in: traffic.records_in.load(Ordering::Relaxed),
+                bytes_in: traffic.bytes_in.load(Ordering::Relaxed),
+                records_out: traffic.records_out.load(Ordering::Relaxed),
+                bytes_out: traffic.bytes_out.load(Ordering::Relaxed),
+                size_bytes: partitions.iter().map(|partition| partition.reader().size_bytes()).sum(),
+                partitions: stats.collect(),
+            }
+        });
+        topics.retain(|topic| !topic.partitions.is_empty() || topic.records_out > 0);
+        topics
     }
 
-    /// Counts what was sent to a reader of a partition: records, and bytes as they are stored.
-    pub fn count_read(&self, topic: &Topic, partition: PartitionIndex, records: u64, bytes: u64) {
-        // A node without a replica counts nothing.
-        if let Some(partition) = self.broker.partitions().replica(topic.id, partition) {
-            partition.counts().read(records, bytes);
-        }
+    /// Counts what was sent to a reader of a topic: records, and bytes as they are stored.
+    pub fn count_read(&self, topic: &Topic, records: u64, bytes: u64) {
+        self.broker.partitions().count_read(topic.id, records, bytes);
     }
 }

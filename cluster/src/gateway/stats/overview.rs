@@ -16,6 +16,7 @@ use crate::gateway::Gateway;
 use crate::gateway::groups::lag::{GroupPositions, NextOffsets, STATS_TIMEOUT};
 use crate::groups::{GroupDescription, GroupSummary};
 use crate::metadata::image::Topic;
+use crate::metadata::recent::RecentChange;
 use crate::rates::{GroupPace, GroupReading, GroupView, Rates, Readers, TopicReaders};
 
 /// The numbers of a topic. Partitions that are not open count as empty.
@@ -29,6 +30,8 @@ pub struct TopicOverview {
     pub size_bytes: u64,
     /// The partitions that take no writes.
     pub unwritable_partitions: u32,
+    /// The partitions with a replica that is not in sync.
+    pub under_replicated_partitions: usize,
     /// The mean of the last 30 s.
     pub rates: Rates,
     /// Its groups at the last sample, as far as the caller may describe them.
@@ -64,7 +67,7 @@ pub struct NodeOverview {
     pub leaders: usize,
     /// The partitions of which it has a replica.
     pub replicas: usize,
-    /// Bytes of its segments. Known only for this node.
+    /// Bytes of its segments; for another node, at the last sample.
     pub size_bytes: Option<u64>,
     /// The disk of its data directory; `None` if the node has not reported it.
     pub disk: Option<DiskSpace>,
@@ -97,6 +100,7 @@ impl Gateway {
                 offsets: 0,
                 size_bytes: 0,
                 unwritable_partitions: 0,
+                under_replicated_partitions: topic.partitions.iter().filter(|it| it.is_under_replicated()).count(),
                 rates,
                 readers,
             };
@@ -181,7 +185,8 @@ impl Gateway {
     /// The numbers of all nodes.
     pub async fn node_overviews(&self) -> BTreeMap<NodeId, NodeOverview> {
         let image = self.metadata().image;
-        let mut nodes: BTreeMap<_, _> = image.nodes.keys().map(|id| (*id, NodeOverview::default())).collect();
+        let sampled = |id| NodeOverview { size_bytes: self.broker.rates().size_bytes(id), ..NodeOverview::default() };
+        let mut nodes: BTreeMap<_, _> = image.nodes.keys().map(|id| (*id, sampled(*id))).collect();
         for partition in image.topics.values().flat_map(|topic| &topic.partitions) {
             for replica in &partition.replicas {
                 let node = nodes.entry(*replica).or_default();
@@ -202,11 +207,19 @@ impl Gateway {
         nodes
     }
 
-    /// The rates of a topic or, with `None`, of this node: their mean of the last 30 s, and the samples of the last
+    /// The rates of a topic or, with `None`, of all topics: their mean of the last 30 s, and the samples of the last
     /// hour.
     pub fn rate_history(&self, topic: Option<TopicId>) -> (Rates, Vec<(Timestamp, Rates)>) {
         let history = self.broker.rates();
         (history.current_rates(topic), history.rates(topic))
+    }
+
+    /// The latest changes that this node has seen, the newest first. Topics that the caller may not know of are left
+    /// out.
+    pub fn recent_changes(&self) -> Vec<RecentChange> {
+        let mut changes = self.broker.recent_changes().list();
+        changes.retain(|change| change.topic.as_ref().is_none_or(|topic| self.sees_topic(topic.as_str())));
+        changes
     }
 
     /// The pace of a group: its mean rates of the last 30 s, the time of [`GroupOverview::stalled`], and the samples of

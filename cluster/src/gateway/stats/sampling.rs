@@ -1,17 +1,25 @@
 //! Takes the samples of all rates. Each node samples all groups, and asks a coordinator for its offsets only after its
 //! log has changed.
+//!
+//! All nodes read their counters at the same times of the wall clock, and ask each other a second later.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::time::Duration;
 
 use futures_util::future::join_all;
-use tidegate_types::{LeaderEpoch, Offset};
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tidegate_types::{LeaderEpoch, NodeId, Offset, Timestamp};
+use tokio::time::{Instant, sleep};
 
 use crate::forward::{LeaderWait, PartitionRef};
 use crate::gateway::Gateway;
 use crate::gateway::groups::lag::STATS_TIMEOUT;
 use crate::groups::OffsetsByTopic;
-use crate::rates::{GroupReading, Readers, Reading, SAMPLE_INTERVAL};
+use crate::metadata::image::NodeState;
+use crate::rates::{Counters, GroupReading, NodeTraffic, Readers, Reading, SAMPLE_INTERVAL};
+
+/// The time that the other nodes get to read their counters. It covers the difference between their clocks.
+const READING_TIME: Duration = Duration::from_secs(1);
+const COMPARISON_PAUSE: Duration = Duration::from_millis(50);
 
 /// What the last sample has learned of one coordinator.
 #[derive(Debug, Default)]
@@ -25,22 +33,63 @@ struct Known {
 }
 
 impl Gateway {
-    /// Takes a sample of all rates every [`SAMPLE_INTERVAL`], until the node stops. One task of a node calls this.
+    /// Takes a sample of all rates every [`SAMPLE_INTERVAL`] and notes changes, until the node stops. One task of a
+    /// node calls this.
     pub async fn sample_rates(self) {
-        let mut ticks = interval(SAMPLE_INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let sample = async {
             let mut known = HashMap::new();
+            let mut before = self.read_counters();
             loop {
-                ticks.tick().await;
+                let counters = self.read_counters();
+                self.broker.leaders().publish_traffic(counters.since(&before));
+                before = counters;
+
                 known = self.ask_coordinators(known).await;
-                let reading = self.read_counters(&known).await;
-                self.broker.rates().add(reading);
+                let reading = self.read_groups(&known).await;
+                let nodes = self.ask_nodes().await;
+                self.broker.rates().add(Reading { nodes, ..reading });
+                sleep(until_next_reading(self.now())).await;
             }
         };
         tokio::select! {
             () = self.until_draining() => {}
             () = sample => {}
+            () = self.note_changes() => {}
+        }
+    }
+
+    fn read_counters(&self) -> Counters {
+        let topics = self.topic_stats();
+        let totals = topics.iter().map(|it| (it.id, [it.records_in, it.bytes_in, it.records_out, it.bytes_out]));
+        Counters {
+            at: self.broker.fetch_context().clock.moment(),
+            topics: totals.collect(),
+            size_bytes: topics.iter().map(|topic| topic.size_bytes).sum(),
+        }
+    }
+
+    /// The traffic of the nodes that answer. Nodes of earlier releases do not.
+    async fn ask_nodes(&self) -> BTreeMap<NodeId, NodeTraffic> {
+        let leaders = self.broker.leaders();
+        if !leaders.is_alone() {
+            sleep(READING_TIME).await;
+        }
+        let image = self.metadata().image;
+        let running = image.nodes.values().filter(|node| node.state != NodeState::Fenced).map(|node| node.node_id);
+        let calls = running.map(|node| async move { Some((node, leaders.traffic_of(node).await?)) });
+        join_all(calls.collect::<Vec<_>>()).await.into_iter().flatten().collect()
+    }
+
+    /// Keeps the list of recent changes current.
+    async fn note_changes(&self) {
+        let mut metadata = self.broker.quorum().watch();
+        let mut before = self.metadata().image;
+        while metadata.changed().await.is_ok() {
+            let image = self.metadata().image;
+            self.broker.recent_changes().note(&before, &image, self.now());
+            before = image;
+            // A comparison looks at each topic.
+            sleep(COMPARISON_PAUSE).await;
         }
     }
 
@@ -66,7 +115,8 @@ impl Gateway {
         join_all(calls.collect::<Vec<_>>()).await.into_iter().collect()
     }
 
-    async fn read_counters(&self, known: &HashMap<PartitionRef, Known>) -> Reading {
+    /// A reading without the traffic of the nodes.
+    async fn read_groups(&self, known: &HashMap<PartitionRef, Known>) -> Reading {
         let offsets = || known.values().filter_map(|known| known.offsets.as_ref());
         let names: BTreeSet<_> = offsets().flat_map(OffsetsByTopic::topics).collect();
         let topics: Vec<_> = names.into_iter().filter_map(|name| self.topic(name.as_str()).ok()).collect();
@@ -92,16 +142,19 @@ impl Gateway {
             }
         }
 
-        let traffic = self
-            .topic_stats()
-            .into_iter()
-            .map(|it| (it.id, [it.records_in, it.bytes_in, it.records_out, it.bytes_out]));
         Reading {
             at: self.broker.fetch_context().clock.moment(),
-            topics: traffic.collect(),
+            nodes: BTreeMap::new(),
             groups,
             has_all_groups: offsets().count() == known.len(),
             readers: readers.into(),
         }
     }
+}
+
+/// The time until the next multiple of the interval that is not too near for a rate.
+fn until_next_reading(now: Timestamp) -> Duration {
+    let passed = u128::from(now.millis().unsigned_abs()) % SAMPLE_INTERVAL.as_millis();
+    let left = SAMPLE_INTERVAL.saturating_sub(Duration::from_millis(u64::try_from(passed).unwrap_or(0)));
+    if left < READING_TIME { left + SAMPLE_INTERVAL } else { left }
 }

@@ -41,6 +41,8 @@ fn config() -> IssuerConfig {
         groups_claim: Some("groups".to_owned()),
         prefix: "corp/".to_owned(),
         clock_skew: Duration::from_secs(60),
+        console_client_id: None,
+        console_scope: "openid".to_owned(),
     }
 }
 

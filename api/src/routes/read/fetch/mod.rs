@@ -122,7 +122,7 @@ async fn fetch_records(
     if is_known(request.headers(), &headers) {
         return Ok((StatusCode::NOT_MODIFIED, headers).into_response());
     }
-    gateway.count_read(&topic, path.partition, page.records as u64, stored_bytes(&fetched, page.next_offset));
+    gateway.count_read(&topic, page.records as u64, stored_bytes(&fetched, page.next_offset));
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     Ok(counted_body::response(headers, page.body, page.permit))
 }
@@ -195,7 +195,7 @@ async fn fetch_value(
         headers.remove(CONTENT_TYPE);
         return Ok((StatusCode::NOT_MODIFIED, headers).into_response());
     }
-    gateway.count_read(&topic, path.partition, 1, found.value.as_ref().map_or(0, Bytes::len) as u64);
+    gateway.count_read(&topic, 1, found.value.as_ref().map_or(0, Bytes::len) as u64);
     match found.value {
         None => Ok((StatusCode::NO_CONTENT, headers).into_response()),
         Some(bytes) => Ok(counted_body::response(headers, bytes, permit)),
@@ -279,7 +279,7 @@ fn batches_response<T>(
     if is_known(request, &headers) {
         return Ok((StatusCode::NOT_MODIFIED, headers).into_response());
     }
-    gateway.count_read(topic, fetched.partition.partition, fetched.next_offset.since(fetched.start), bytes);
+    gateway.count_read(topic, fetched.next_offset.since(fetched.start), bytes);
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(BATCHES));
     respond(headers, fetched.batches)
 }

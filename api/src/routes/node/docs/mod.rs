@@ -24,6 +24,14 @@ use crate::state::ApiState;
 /// Allows only the page's own files. Its scripts set styles and use `data:` images.
 const PAGE_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; font-src 'self'; connect-src 'self'; frame-ancestors 'none'; base-uri 'none'; form-action 'none'";
 
+/// The page around Swagger UI: name, content type and content of each file.
+const OWN_FILES: [(&str, &str, &str); 4] = [
+    ("index.html", "text/html; charset=utf-8", include_str!("index.html")),
+    ("page.js", "text/javascript; charset=utf-8", include_str!("page.js")),
+    ("page.css", "text/css; charset=utf-8", include_str!("page.css")),
+    ("logo.svg", "image/svg+xml", include_str!("logo.svg")),
+];
+
 /// Renders an OpenAPI document as JSON. This module cannot do it, because the document contains this module's route.
 #[derive(Clone, Copy)]
 struct RenderDocument(fn() -> String);
@@ -86,9 +94,12 @@ async fn get_open_api(Extension(render): Extension<RenderDocument>, headers: Hea
 }
 
 fn page(file: &str) -> Result<Response, ApiError> {
-    static CONFIG: OnceLock<Arc<Config<'static>>> = OnceLock::new();
-    let config = CONFIG.get_or_init(|| Arc::new(Config::from("openapi.json").validator_url("none")));
-    let found = utoipa_swagger_ui::serve(file, Arc::clone(config))
+    if let Some((_, content_type, content)) = OWN_FILES.into_iter().find(|(name, ..)| *name == file) {
+        let headers =
+            [(CONTENT_TYPE, content_type), (CONTENT_SECURITY_POLICY, PAGE_POLICY), (CACHE_CONTROL, "no-cache")];
+        return Ok((headers, content).into_response());
+    }
+    let found = utoipa_swagger_ui::serve(file, Arc::new(Config::from("openapi.json").validator_url("none")))
         .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
     let found = found.ok_or_else(|| ApiError::new(ErrorCode::RouteNotFound, "there is no such page"))?;
     let headers = [

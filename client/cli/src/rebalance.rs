@@ -1,0 +1,331 @@
+//! `cluster rebalance` and `node decommission`.
+//!
+//! Each step begins with the state of the cluster. So a command goes on after a lost answer or an election, and a
+//! second run continues one that was interrupted.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde::Serialize;
+use tidegate_client::{Client, ClusterDescription, Error, MoveGoal, MovePlan, NodeDescription, ProposedMove};
+use tidegate_types::ErrorCode;
+use tokio::time::{Instant, sleep};
+
+use crate::failure::Failure;
+use crate::invocation::Invocation;
+use crate::node_table::nodes_table;
+use crate::syntax::size::parse_bytes;
+use crate::terminal::numbers::things;
+
+/// The time between two steps.
+const STEP_PAUSE: Duration = Duration::from_millis(300);
+/// The time between two lines about the progress.
+const NOTE_INTERVAL: Duration = Duration::from_secs(5);
+/// How long temporary errors may last.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
+/// The most partitions in one reassignment.
+const PARTITIONS_MAX: usize = 10_000;
+const NO_LEADER: &str = "partitions with no leader cannot move; `tidegate cluster health` says what they lack";
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct RebalanceArguments {
+    /// The limit for copying to each node, in bytes per second. It must be above the rate at which that node's
+    /// partitions are written
+    #[arg(long, value_name = "BYTES", value_parser = parse_bytes, default_value = "32MiB")]
+    throttle: u64,
+    /// Show how much would move, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// The nodes that give up their replicas.
+#[derive(Debug, Default, clap::Args)]
+pub(crate) struct LeavingArguments {
+    /// The ids of the nodes
+    #[arg(required = true, value_name = "NODE")]
+    nodes: Vec<u64>,
+    /// Leave the empty nodes in the cluster. They answer clients until you stop them; a second run then removes them
+    #[arg(long)]
+    no_remove: bool,
+}
+
+/// The result of both commands.
+#[derive(Debug, Default, Serialize)]
+struct Outcome {
+    dry_run: bool,
+    /// The partitions that get other replicas or another first replica.
+    moved_partitions: usize,
+    /// By the sizes of the logs when their move was planned.
+    copied_bytes: u64,
+    removed_nodes: Vec<u64>,
+    nodes: Vec<NodeDescription>,
+}
+
+impl Outcome {
+    fn add(&mut self, moves: &[ProposedMove]) {
+        self.moved_partitions += moves.len();
+        self.copied_bytes += moves.iter().map(|it| it.size_bytes.unwrap_or(0) * new_replicas(it) as u64).sum::<u64>();
+    }
+
+    fn summary(&self) -> String {
+        let partitions = things(self.moved_partitions as u64, "partition");
+        let mebibytes = self.copied_bytes.div_ceil(1 << 20);
+        match (self.moved_partitions, self.dry_run) {
+            (0, _) => "nothing to move".to_owned(),
+            (_, true) => format!("would move {partitions} and copy {mebibytes} MiB"),
+            (_, false) => format!("moved {partitions} and copied {mebibytes} MiB"),
+        }
+    }
+}
+
+fn new_replicas(proposed: &ProposedMove) -> usize {
+    proposed.to.iter().filter(|node| !proposed.from.contains(node)).count()
+}
+
+enum Step {
+    /// What the command waits for.
+    Waiting(String),
+    Done,
+}
+
+struct Rebalance<'c> {
+    client: &'c Client,
+    /// The addresses that the client calls.
+    server: String,
+    throttle: u64,
+    /// The brokers that get the replicas.
+    staying: Vec<u64>,
+    leaving: BTreeSet<u64>,
+    removes: bool,
+    /// Whether a plan was applied. Later ones only take replicas off the leaving nodes, so the command ends even while
+    /// topics are created.
+    has_planned: bool,
+    /// The reassignments that this command has begun or has waited for.
+    awaited: BTreeSet<u64>,
+    outcome: Outcome,
+}
+
+/// Spreads replicas and leaders over all brokers but the leaving ones, and then removes those.
+pub(crate) async fn run(
+    arguments: &RebalanceArguments,
+    LeavingArguments { nodes, no_remove }: &LeavingArguments,
+    invocation: &Invocation,
+) -> Result<(), Failure> {
+    let client = &invocation.client()?;
+    let cluster = invocation.watched(client.describe_cluster()).await?;
+    let leaving = known_nodes(&cluster, nodes, invocation)?;
+    let staying = staying_brokers(&cluster, &leaving)?;
+    if cluster.offline_partitions > 0 {
+        return Err(Failure::Local(NO_LEADER.to_owned()));
+    }
+    if *no_remove && 2 * cluster.voters.iter().filter(|voter| leaving.contains(voter)).count() >= cluster.voters.len() {
+        let advice = "the quorum would have no majority while these nodes are stopped; decommission one at a time";
+        return Err(Failure::Local(advice.to_owned()));
+    }
+    let outcome = Outcome { dry_run: arguments.dry_run, nodes: cluster.nodes, ..Outcome::default() };
+    let mut rebalance = Rebalance {
+        client,
+        server: invocation.server()?.url,
+        throttle: arguments.throttle,
+        staying,
+        leaving,
+        removes: !no_remove,
+        has_planned: false,
+        awaited: BTreeSet::new(),
+        outcome,
+    };
+
+    // An impossible plan fails before a node is drained.
+    let moves = invocation.watched(rebalance.plan()).await?;
+    if arguments.dry_run {
+        rebalance.outcome.add(&moves);
+    } else {
+        rebalance.finish(invocation).await?;
+    }
+
+    let outcome = &rebalance.outcome;
+    invocation.output.result(outcome, |look| {
+        let removed: String = outcome.removed_nodes.iter().map(|node| format!("\nremoved node {node}")).collect();
+        format!("{}{removed}\n\n{}", outcome.summary(), nodes_table(look, &outcome.nodes))
+    })
+}
+
+/// Those of the named nodes that exist. An interrupted run may have removed the others.
+///
+/// # Errors
+/// If none of them exists.
+fn known_nodes(cluster: &ClusterDescription, named: &[u64], invocation: &Invocation) -> Result<BTreeSet<u64>, Failure> {
+    let exists = |id: &u64| cluster.nodes.iter().any(|node| node.node_id == *id);
+    let (known, unknown): (BTreeSet<_>, _) = named.iter().copied().partition(exists);
+    for id in unknown {
+        let missing = format!("there is no node {id}");
+        if known.is_empty() {
+            return Err(Failure::NotFound(missing));
+        }
+        invocation.output.note(&missing);
+    }
+    Ok(known)
+}
+
+/// # Errors
+/// If a leaving node is needed as a voter, or another node is not online.
+fn staying_brokers(cluster: &ClusterDescription, leaving: &BTreeSet<u64>) -> Result<Vec<u64>, Failure> {
+    let staying = || cluster.nodes.iter().filter(|node| !leaving.contains(&node.node_id));
+    if let Some(NodeDescription { node_id, state, .. }) = staying().find(|node| node.state != "online") {
+        let advice = if state.starts_with("drain") { "undrain" } else { "start" };
+        return Err(Failure::Local(format!("node {node_id} is {state}; {advice} it first, or decommission it")));
+    }
+
+    let with_role = |role: &'static str| staying().filter(move |node| node.roles.iter().any(|own| own == role));
+    let voters = cluster.voters.len();
+    if with_role("controller").count() < voters {
+        let needed = things(voters as u64, "node");
+        return Err(Failure::Local(format!(
+            "the quorum needs {needed} with the role controller; add one first, or lower controller.quorum.size"
+        )));
+    }
+    Ok(with_role("broker").map(|node| node.node_id).collect())
+}
+
+impl Rebalance<'_> {
+    async fn finish(&mut self, invocation: &Invocation) -> Result<(), Failure> {
+        let begun_at = Instant::now();
+        let mut noted_at = begun_at;
+        let mut answered_at = begun_at;
+        loop {
+            let waiting = match self.step().await {
+                Ok(Step::Done) => return Ok(()),
+                Ok(Step::Waiting(waiting)) => {
+                    answered_at = Instant::now();
+                    waiting
+                }
+                Err(Failure::Client(error)) if is_temporary(&error) && answered_at.elapsed() < RETRY_TIMEOUT => {
+                    format!("{error}; trying again")
+                }
+                Err(failure) => return Err(failure),
+            };
+
+            if invocation.timeout().is_some_and(|timeout| begun_at.elapsed() >= timeout) {
+                return Err(Failure::TooLate(format!("{waiting}; the moves go on, and the same command continues")));
+            }
+            if noted_at.elapsed() >= NOTE_INTERVAL {
+                noted_at = Instant::now();
+                invocation.output.note(&waiting);
+            }
+            sleep(STEP_PAUSE).await;
+        }
+    }
+
+    async fn step(&mut self) -> Result<Step, Failure> {
+        // The moves are read first: the cluster's description must not be older than their end.
+        let running = self.running_moves().await?;
+        let cluster = self.client.describe_cluster().await?;
+        let leaving = Vec::from_iter(cluster.nodes.iter().filter(|node| self.leaving.contains(&node.node_id)));
+        // A drained node gets no replicas of new topics.
+        for node in leaving.iter().filter(|node| node.state == "online") {
+            self.client.drain_node(node.node_id, true).await?;
+        }
+        if let Some(waiting) = running {
+            return Ok(Step::Waiting(if cluster.offline_partitions > 0 { NO_LEADER.to_owned() } else { waiting }));
+        }
+
+        if !self.has_planned || leaving.iter().any(|node| node.replicas > 0) {
+            return self.begin_moves().await;
+        }
+        if cluster.under_replicated_partitions + cluster.offline_partitions > 0 {
+            return Ok(Step::Waiting("waiting until all replicas are in sync".to_owned()));
+        }
+        self.client.elect_leaders(None, false).await?;
+        self.remove_leaving().await.map(|()| Step::Done)
+    }
+
+    /// Describes the moves in progress, if there are any.
+    ///
+    /// # Errors
+    /// If somebody has cancelled moves that this command waits for.
+    async fn running_moves(&mut self) -> Result<Option<String>, Failure> {
+        let moves = self.client.reassignments().await?;
+        let mut ids_of_cancelled = moves.iter().filter(|it| it.state == "cancelled").map(|it| it.reassignment_id);
+        if let Some(id) = ids_of_cancelled.find(|id| self.awaited.contains(id)) {
+            return Err(Failure::Local(format!("reassignment {id} was cancelled")));
+        }
+        let running = Vec::from_iter(moves.iter().filter(|it| it.state == "running"));
+        self.awaited.extend(running.iter().map(|it| it.reassignment_id));
+
+        let moving = Vec::from_iter(running.iter().flat_map(|it| &it.moving));
+        let nodes = BTreeSet::from_iter(moving.iter().flat_map(|partition| &partition.waiting_for));
+        let nodes = Vec::from_iter(nodes.into_iter().map(u64::to_string)).join(", ");
+        let left = things(moving.len() as u64, "partition");
+        let earlier = running.iter().find(|it| it.throttle_bytes_per_second != Some(self.throttle));
+        let advice = earlier.map_or_else(String::new, |it| {
+            format!("; they have another throttle until `tidegate partition move cancel {}`", it.reassignment_id)
+        });
+        Ok((!moving.is_empty()).then(|| format!("{left} left to move; waiting for these nodes: {nodes}{advice}")))
+    }
+
+    async fn begin_moves(&mut self) -> Result<Step, Failure> {
+        let moves = self.plan().await?;
+        if self.has_planned && moves.is_empty() {
+            return Err(Failure::Local("a leaving node has replicas of topics that you may not describe".to_owned()));
+        }
+        for part in moves.chunks(PARTITIONS_MAX) {
+            let plan = MovePlan { throttle_bytes_per_second: Some(self.throttle), ..part.iter().cloned().collect() };
+            let begun = self.client.reassign(&plan).await?;
+            self.awaited.insert(begun.reassignment_id);
+            self.outcome.add(part);
+        }
+        self.has_planned = true;
+        Ok(Step::Waiting("the moves have begun".to_owned()))
+    }
+
+    /// Plans all topics together. If that is too much for one request, it plans halves of them.
+    async fn plan(&self) -> Result<Vec<ProposedMove>, Failure> {
+        let mut moves = Vec::new();
+        let mut parts: Vec<Option<Vec<String>>> = vec![None];
+        while let Some(topics) = parts.pop() {
+            let goal = MoveGoal { topics, nodes: Some(self.staying.clone()), min_replication_factor: None };
+            let error = match self.client.plan_moves(&goal).await {
+                Ok(planned) => {
+                    moves.extend(planned);
+                    continue;
+                }
+                Err(error) => error,
+            };
+
+            let violations = error.problem().and_then(|problem| problem.extras.get("errors"));
+            let is_about = |pointer: &str| violations.is_some_and(|violations| violations[0]["pointer"] == pointer);
+            let mut names = match goal.topics {
+                _ if is_about("/nodes") => {
+                    let left = things(self.staying.len() as u64, "broker");
+                    return Err(Failure::Local(format!("a topic has more replicas than {left} can hold; add a node")));
+                }
+                None if is_about("/topics") => {
+                    self.client.list_topics("").await?.into_iter().map(|it| it.name).collect()
+                }
+                Some(names) if is_about("/topics") && names.len() > 1 => names,
+                _ => return Err(error.into()),
+            };
+            parts.push(Some(names.split_off(names.len() / 2)));
+            parts.push(Some(names));
+        }
+        Ok(moves)
+    }
+
+    /// A removed node stops, and it may be the one that answers. So nothing is asked after the last removal.
+    async fn remove_leaving(&mut self) -> Result<(), Failure> {
+        let nodes = self.client.list_nodes().await?;
+        let is_removed = |node: &NodeDescription| self.removes && self.leaving.contains(&node.node_id);
+        let (mut leaving, staying): (Vec<_>, _) = nodes.into_iter().partition(is_removed);
+        leaving.sort_by_key(|node| self.server.contains(&node.client_address));
+        for node in leaving {
+            self.client.remove_node(node.node_id).await?;
+        }
+        self.outcome.removed_nodes = self.leaving.iter().copied().filter(|_| self.removes).collect();
+        self.outcome.nodes = staying;
+        Ok(())
+    }
+}
+
+fn is_temporary(error: &Error) -> bool {
+    error.may_pass() || error.problem().is_some_and(|it| it.known_code() == Some(ErrorCode::ReassignmentInProgress))
+}

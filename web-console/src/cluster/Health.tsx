@@ -1,0 +1,48 @@
+// The health of the cluster: in one phrase for the header, and with reasons and next steps.
+
+import { Alert, Anchor, Text } from '@mantine/core';
+import { useQuery } from '@tanstack/react-query';
+import { Link } from '@tanstack/react-router';
+import { CircleCheck, TriangleAlert } from 'lucide-react';
+import { clusterQuery, isForbidden } from '../api';
+import { t } from '../lib/text';
+import { ALERT_COLOURS, Status } from '../ui/Status';
+import { clusterTroubles, type Trouble } from './troubles';
+
+export function HealthLink() {
+  const { data, error } = useQuery(clusterQuery);
+  if (isForbidden(error) || !(data || error)) return null;
+  const [worst, ...others] = data && !error ? clusterTroubles(data) : [{ tone: 'neutral', title: t('Health unknown') } as const];
+  return (
+    <Link to="/" className="health">
+      <Status tone={worst?.tone ?? 'good'}>
+        {worst?.title ?? t('Cluster healthy')}
+        {others.length > 0 && ` +${others.length}`}
+      </Status>
+    </Link>
+  );
+}
+
+export function Healthy() {
+  return (
+    <Alert color="green" role="status" py="xs" icon={<CircleCheck />}>
+      {t('The cluster is healthy. All partitions take writes.')}
+    </Alert>
+  );
+}
+
+export function Troubles({ troubles }: { troubles: Trouble[] }) {
+  return troubles.map(({ tone, title, reason, next, link }, index) => (
+    <Alert key={index} color={ALERT_COLOURS[tone]} icon={<TriangleAlert />} title={title} py="sm">
+      <Text size="sm">{reason}</Text>
+      <Text size="sm" mt={4}>
+        <b>{t('Next step:')}</b> {next}{' '}
+        {link && (
+          <Anchor inherit c="inherit" underline="always" renderRoot={(props) => <Link {...props} {...link.to} />}>
+            {link.label}
+          </Anchor>
+        )}
+      </Text>
+    </Alert>
+  ));
+}

@@ -1,0 +1,86 @@
+// What is wrong with the cluster, each with its reason and the next step. Causes come before their effects.
+
+import type { LinkProps } from '@tanstack/react-router';
+import type { ClusterDetail, FaultDetail } from '../api';
+import { type Message, t } from '../lib/text';
+import type { Tone } from '../ui/Status';
+
+export type Trouble = { tone: Tone; title: string; reason: string; next: string; link?: { label: string; to: LinkProps } };
+
+/** A fault without a next step here has the advice of the node. */
+const FAULTS: Record<string, [title: Message, next?: Message]> = {
+  'node-unconfirmed': ['A node serves no requests', 'Check that most nodes run, and the network between them.'],
+  'metadata-differs': ['The metadata of two nodes differs'],
+  'no-controller': ['A node reaches no controller', 'Check that most nodes run, and the network between them.'],
+  'node-silent': ['A node does not answer'],
+  'partition-offline': ['A partition is offline'],
+  'no-leader': ['A partition is offline', 'Start the nodes that have its replicas.'],
+  'partition-read-only': ['A partition takes no writes'],
+  'not-enough-replicas': ['A partition takes no writes', 'Start the nodes that have its replicas.'],
+  'replica-diverged': ['A replica has records that its leader lacks'],
+  'replica-damaged': ['A replica is damaged'],
+  'link-cut': ['Two nodes do not reach each other'],
+  'disk-stalled': ['A partition takes no writes'],
+  'disk-full': [
+    'The disk is full',
+    'Lower the retention of a large topic, trim or delete one, or grow the disk. Writes then go on by themselves.',
+  ],
+  'compaction-failed': ['A compaction has failed'],
+};
+
+export function describeFault({ code, advice }: FaultDetail) {
+  const [title, next] = FAULTS[code] ?? [];
+  return { title: title ? t(title) : code, next: next ? t(next) : advice };
+}
+
+export const largestTopics = (): Trouble['link'] => ({
+  label: t('Show the largest topics'),
+  to: { to: '/topics', search: { sort: 'size' } },
+});
+
+/** One trouble for each kind of fault. */
+export function faultTroubles({ health: { faults } }: ClusterDetail): Trouble[] {
+  const firsts = faults.filter((fault, index) => faults.findIndex((other) => other.code === fault.code) === index);
+  return firsts.map((fault) => {
+    const { code, node_id: node, topic, partition, detail } = fault;
+    const others = faults.filter((other) => other.code === code).length - 1;
+    const place = [node !== undefined && t('Node {id}', { id: String(node) }), topic && `${topic}-${partition}`].filter(Boolean).join(', ');
+    const reason = `${place}: ${detail}${others ? ` (${t('and {n} more', { n: others })})` : ''}`;
+    const link: Trouble['link'] = code === 'disk-full' ? largestTopics() : { label: t('Show all faults'), to: { to: '/cluster' } };
+    return { tone: 'bad', ...describeFault(fault), reason, link };
+  });
+}
+
+/** Faults are those of disks and logs. A cluster without faults can still lack a node or replicas. */
+export function nodeTroubles(cluster: ClusterDetail): Trouble[] {
+  const { under_replicated_partitions: n, nodes, controller, health } = cluster;
+  const lacking = n > 0 ? t('{n} {n|partition lacks|partitions lack} a replica, so another failure can stop writes.', { n }) : '';
+  const troubles = nodes
+    .filter((node) => node.state === 'fenced')
+    .map(({ node_id: id, client_address: address }): Trouble => ({
+      tone: 'bad',
+      title: t('Node {id} is down', { id: String(id) }),
+      reason: `${t('It does not answer at {address}, or it is still starting.', { address })} ${lacking}`,
+      next: t('Read its log, and start it again. It then copies what it has missed. If its data is lost, replace it.'),
+      link: { label: t('Replace the node'), to: { to: '/cluster', search: { dialog: `replace-${id}` } } },
+    }));
+
+  if (controller === undefined && !health.faults.some((fault) => fault.code === 'no-controller')) {
+    const next = t('Check that most nodes run, and the network between them.');
+    troubles.push({
+      tone: 'bad',
+      title: t('There is no controller'),
+      reason: t('Topics cannot be changed, and no leaders are elected.'),
+      next,
+    });
+  }
+  if (n > 0 && troubles.length === 0) {
+    const next = t('After a restart, wait for the node to catch up. If this stays, check the disks and the network.');
+    troubles.push({ tone: 'warning', title: t('Replicas are behind'), reason: lacking, next });
+  }
+  return troubles;
+}
+
+/** The worst first. The cluster is healthy if there are none. */
+export const clusterTroubles = (cluster: ClusterDetail) =>
+  [...nodeTroubles(cluster), ...faultTroubles(cluster)].sort((a, b) => Number(b.tone === 'bad') - Number(a.tone === 'bad'));

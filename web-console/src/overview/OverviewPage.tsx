@@ -1,0 +1,120 @@
+// The first page: what is wrong and what to do about it, then nodes, rates, backlogs and changes.
+
+import { Badge, Button, Group, SimpleGrid, Stack, Text } from '@mantine/core';
+import { useQuery } from '@tanstack/react-query';
+import { Link, Navigate } from '@tanstack/react-router';
+import {
+  call,
+  type ClusterDetail,
+  clusterQuery,
+  type ClusterStats,
+  clusterStatsQuery,
+  isForbidden,
+  listTopicStats,
+  useCaller,
+} from '../api';
+import { Healthy, Troubles } from '../cluster/Health';
+import { Disk, diskUse, NEARLY_FULL, NodeState } from '../cluster/nodes';
+import { clusterTroubles, largestTopics, type Trouble } from '../cluster/troubles';
+import { bytes } from '../lib/format';
+import { curl } from '../lib/shell';
+import { t } from '../lib/text';
+import { TrafficCharts } from '../ui/Chart';
+import { Copyable } from '../ui/Copy';
+import { Loaded } from '../ui/Failure';
+import { Page, Section } from '../ui/Page';
+import { GroupBacklog, QueueBacklog, useBacklogTroubles } from './backlogs';
+import { Changes } from './Changes';
+
+export function OverviewPage() {
+  const cluster = useQuery(clusterQuery);
+  const stats = useQuery(clusterStatsQuery);
+  const topics = useQuery({ queryKey: ['any-topic'], queryFn: () => call(listTopicStats({ query: { limit: 1 } })) });
+  const backlogs = useBacklogTroubles();
+  if (isForbidden(cluster.error)) return <Navigate to="/topics" replace />;
+  return (
+    <Page title={t('Overview')}>
+      <Loaded query={cluster}>
+        {(cluster) => {
+          const all = [...clusterTroubles(cluster), ...diskTroubles(cluster, stats.data), ...backlogs];
+          return (
+            <>
+              {all.length === 0 ? <Healthy /> : <Troubles troubles={all} />}
+              {topics.data?.total === 0 && <FirstRecord />}
+              <Nodes cluster={cluster} stats={stats.data} />
+            </>
+          );
+        }}
+      </Loaded>
+      <Loaded query={stats}>{(stats) => <TrafficCharts history={stats.traffic} />}</Loaded>
+      <SimpleGrid cols={{ base: 1, md: 2 }}>
+        <GroupBacklog />
+        <QueueBacklog />
+      </SimpleGrid>
+      {/* A node of the previous release sends no changes. */}
+      {stats.data && <Changes changes={stats.data.changes ?? []} />}
+    </Page>
+  );
+}
+
+/** The disks that are nearly full, and have no fault yet. */
+function diskTroubles({ health }: ClusterDetail, stats?: ClusterStats): Trouble[] {
+  const isFull = (id: number) => health.faults.some((fault) => fault.code === 'disk-full' && fault.node_id === id);
+  const nodes = stats?.nodes.filter((node) => (diskUse(node) ?? 0) >= NEARLY_FULL && !isFull(node.node_id)) ?? [];
+  return nodes.map((node) => ({
+    tone: 'warning',
+    title: t('The disk of node {id} is nearly full', { id: String(node.node_id) }),
+    reason: t('{free} are free. A node with a full disk takes no records.', { free: bytes(node.disk_free_bytes ?? 0) }),
+    next: t('Lower the retention of a large topic, or grow the disk.'),
+    link: largestTopics(),
+  }));
+}
+
+function FirstRecord() {
+  const header = useCaller()?.method === 'none' ? '' : ' -H "Authorization: Bearer $TIDEGATE_TOKEN"';
+  const commands = [
+    curl('/v1/topics/hello', '-X', 'PUT', '-d', '{}'),
+    curl('/v1/topics/hello/records', '-d', '{"records":[{"value":"world"}]}'),
+  ];
+  const create = (
+    <Button renderRoot={(props) => <Link {...props} to="/topics" search={{ dialog: 'create' }} />}>{t('Create a topic')}</Button>
+  );
+  return (
+    <Section title={t('Write the first record')} actions={create}>
+      <Text size="sm">{t('There are no topics yet. These commands create one and write to it:')}</Text>
+      <Copyable text={commands.map((command) => command + header).join('\n')} label={t('Copy the commands')} />
+    </Section>
+  );
+}
+
+function Nodes({ cluster, stats }: { cluster: ClusterDetail; stats?: ClusterStats }) {
+  return (
+    <Section title={t('Nodes')}>
+      <div className="cards">
+        {cluster.nodes.map((node) => {
+          const own = stats?.nodes.find((it) => it.node_id === node.node_id);
+          const counts = t('Leads {leaders} of its {n} {n|partition|partitions}', { leaders: node.leaders, n: node.replicas });
+          return (
+            <Stack key={node.node_id} className="panel" p="sm" gap={4}>
+              <Group gap={8}>
+                <Link to="/cluster" className="name">
+                  {t('Node {id}', { id: String(node.node_id) })}
+                </Link>
+                <NodeState node={node} />
+                {node.node_id === cluster.controller && cluster.nodes.length > 1 && (
+                  <Badge variant="light" tt="none" ml="auto">
+                    {t('Controller')}
+                  </Badge>
+                )}
+              </Group>
+              <Text size="xs" c="dimmed">
+                {[counts, own?.size_bytes !== undefined && bytes(own.size_bytes), node.rack].filter(Boolean).join(' · ')}
+              </Text>
+              {own?.disk_total_bytes !== undefined && <Disk stats={own} />}
+            </Stack>
+          );
+        })}
+      </div>
+    </Section>
+  );
+}

@@ -1,0 +1,16 @@
+// A state in plain words. Its colour only repeats the words.
+
+import type { ReactNode } from 'react';
+
+export type Tone = 'good' | 'warning' | 'bad' | 'neutral';
+
+/** The colours of the kit's alerts. */
+export const ALERT_COLOURS = { good: 'green', warning: 'yellow', bad: 'red', neutral: 'gray' };
+
+export function Status({ tone, title, children }: { tone: Tone; title?: string; children: ReactNode }) {
+  return (
+    <span className="status" data-tone={tone} title={title}>
+      {children}
+    </span>
+  );
+}
