@@ -2,10 +2,11 @@
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
 .PHONY: help setup setup-python setup-test node harness benches run cluster dist demo test test-fast test-suite test-outside \
-	verify fix openapi clients docs faults bench fuzz
+	verify fix openapi clients docs site faults bench fuzz
 
+export PROGRAMS_HOME ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/tidegate/programs
 # Rust's own installer may have been run in this very shell.
-export PATH := $(PATH):$(HOME)/.cargo/bin
+export PATH := $(PATH):$(HOME)/.cargo/bin:$(PROGRAMS_HOME)/bin
 export TIDEGATE_VENV ?= $(CURDIR)/.venv
 export TIDEGATE_NODEJS ?= $(CURDIR)/.node
 export KAFKA_HOME ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/tidegate/kafka
@@ -69,7 +70,7 @@ test-suite: setup-test ## Run tests of the whole system on a node without optimi
 	@tests/cargo build --workspace --bin tidegate
 	@RUST_MIN_STACK=33554432 TIDEGATE=$(TEST_BIN)/tidegate tests/run --suite $(ARGS)
 
-test-outside: setup-test node ## Run what needs large downloads (ARGS="kafka previous-build generated-clients examples kafka-suites kafka-clients kafka-shares kafka-engines stream-clients identity-providers autobahn")
+test-outside: setup-test node ## Run what needs large downloads (ARGS="kafka previous-build generated-clients examples kafka-suites kafka-clients kafka-shares kafka-engines stream-clients identity-providers autobahn production kubernetes site")
 	@tests/outside/run $(ARGS)
 
 verify: setup-test ## Everything a reviewer checks, read-only: format, lints, tests, documentation, licences
@@ -102,6 +103,10 @@ clients: setup-test ## Make clients in TypeScript, Python, Go and Java from the 
 
 docs: node ## Write the guide's tables anew from the code
 	UPDATE=1 tests/run --suite guide::tables
+
+site: ## Build the guide and the other documents into a site with search, and check its links (target/site; REPOSITORY_URL=… links to the sources)
+	@.ci/setup mdbook
+	@docs/site.py $(TARGET)/site
 
 faults: faults/$(or $(WHAT),cluster) ## Run a long campaign of faults (WHAT=cluster, transactions, queues, bank, crash, chaos or churn; WHAT=help lists their settings)
 
@@ -185,6 +190,9 @@ bench/backup: node ## Measure backup and restore beside an earlier build (BASELI
 bench/replicas: node ## Measure one replica against three, and forwarded requests (ROUNDS=2)
 	@exec tests/benches/scripts/replicas.sh $(BIN)/tidegate
 
+bench/rebalance: node ## Measure produces while three nodes become five, and three again (ARGS="--rounds 3 --throttle 32MiB")
+	@exec tests/benches/scripts/rebalance.py $(BIN)/tidegate $(ARGS)
+
 bench/accounts: node ## Measure produces with and without credentials, and 100,000 ACLs; needs wrk (ROUNDS=20)
 	@exec tests/benches/scripts/accounts.sh $(BIN)/tidegate
 
@@ -233,6 +241,16 @@ outside/stream-clients: node ## Follow a topic over restarts with six WebSocket 
 outside/identity-providers: node ## Try Keycloak and oidc-provider, with a key rotation and an outage
 	@.ci/setup java
 	$(WITH_NODEJS) tests/clients/identity-providers/run.sh $(BIN)/tidegate
+
+outside/production: node ## Follow the pages for a production cluster on machines made of namespaces, and test the alerts (needs root)
+	@.ci/setup prometheus
+	tests/outside/production.py $(BIN)/tidegate
+
+outside/kubernetes: node ## Follow the page for Kubernetes on a real control plane, and lint the chart and the workflow (needs root)
+	@.ci/setup kubernetes
+	tests/outside/kubernetes.py $(BIN)/tidegate
+
+outside/site: site
 
 outside/autobahn: setup ## Run the Autobahn suite against an echo endpoint on the node's WebSocket code (needs Python 2.7)
 	@tests/cargo build --workspace --features tidegate-api/echo --bin tidegate

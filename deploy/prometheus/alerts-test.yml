@@ -37,6 +37,9 @@ tests:
   - interval: 1m
     input_series:
       - {series: 'up{job="tidegate",instance="a"}', values: "0x60"}
+      # These belong to other clusters, because each hides the alerts that it causes.
+      - {series: 'tidegate_cluster_nodes{job="second",instance="a",state="fenced"}', values: "1x60"}
+      - {series: 'tidegate_cluster_under_replicated_partitions{job="third",instance="a"}', values: "1x60"}
       - {series: 'tidegate_partitions{job="tidegate",instance="a",state="offline"}', values: "1x60"}
       - {series: 'tidegate_partitions{job="tidegate",instance="a",state="read-only"}', values: "3x60"}
       - {series: 'tidegate_disk_full{job="tidegate",instance="a"}', values: "1x60"}
@@ -56,17 +59,17 @@ tests:
       - {series: 'tidegate_compaction_uncleanable_partitions{job="tidegate",instance="a"}', values: "1x60"}
       - {series: 'tidegate_cluster_active_controller{job="tidegate",instance="a"}', values: "0x60"}
       - {series: 'tidegate_cluster_under_min_isr_partitions{job="tidegate",instance="a"}', values: "1x60"}
-      - {series: 'tidegate_cluster_under_replicated_partitions{job="tidegate",instance="a"}', values: "1x60"}
       - {series: 'tidegate_replica_lag_max_seconds{job="tidegate",instance="a"}', values: "5x60"}
       - {series: 'tidegate_node_confirmed{job="tidegate",instance="a"}', values: "0x60"}
       - {series: 'tidegate_replicas_discarded_total{job="tidegate",instance="a"}', values: "0x30 1x30"}
+      - {series: 'tidegate_tls_certificate_expiry_seconds{job="tidegate",instance="a"}', values: "864000x60"}
       - {series: 'tidegate_transaction_oldest_seconds{job="tidegate",instance="a"}', values: "0x50 0+60x10"}
       - {series: 'tidegate_queue_stalled{job="tidegate",instance="a",queue="q"}', values: "1x60"}
       - {series: 'tidegate_queue_oldest_ready_seconds{job="tidegate",instance="a",queue="q"}', values: "0+60x60"}
       - {series: 'tidegate_queue_ended_records_total{job="tidegate",instance="a",queue="q",end="lost"}', values: "0x30 1x30"}
       - {series: 'tidegate_queue_ended_records_total{job="tidegate",instance="a",queue="q",end="dead"}', values: "0x30 1x30"}
     promql_expr_test:
-      - {expr: 'count(count by (alertname) (ALERTS{alertstate="firing"}))', eval_time: 59m, exp_samples: [{labels: "{}", value: 24}]}
+      - {expr: 'count(count by (alertname) (ALERTS{alertstate="firing"}))', eval_time: 59m, exp_samples: [{labels: "{}", value: 26}]}
     alert_rule_test:
       - alertname: TidegateRequestsFail
         eval_time: 20m
@@ -76,3 +79,37 @@ tests:
               summary: "10% of the requests to a fail"
               description: "The dashboard shows the status codes: 503 is overload, a stop, a full disk, or a partition that takes no writes; 504 a slow disk; 500 is in the node's log with its `request_id`."
               runbook: docs/guide/alerts.md#tidegaterequestsfail
+  # One dead node raises one alert.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="tidegate",instance="a"}', values: "1x60"}
+      - {series: 'up{job="tidegate",instance="b"}', values: "1x5 0x20 stale"}
+      - {series: 'tidegate_cluster_nodes{job="tidegate",instance="a",state="fenced"}', values: "0x5 1x55"}
+      - {series: 'tidegate_cluster_under_replicated_partitions{job="tidegate",instance="a"}', values: "0x5 66x55"}
+      - {series: 'tidegate_replica_lag_max_seconds{job="tidegate",instance="a"}', values: "0x5 0.137+60x55"}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS)', eval_time: 20m, exp_samples: [{labels: '{alertname="TidegateDown"}', value: 1}]}
+      # Prometheus has lost the target, as it does with a pod that has no machine.
+      - {expr: 'count by (alertname) (ALERTS)', eval_time: 50m, exp_samples: [{labels: '{alertname="TidegateNodeMissing"}', value: 1}]}
+  # A node that is gone for moments, and never catches up, raises one alert too.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="tidegate",instance="b"}', values: "1 1 1 0 1 1 1 0 1 1 1 0 1 1 1"}
+      - {series: 'tidegate_cluster_nodes{job="tidegate",instance="a",state="fenced"}', values: "0 0 0 1 0 0 0 1 0 0 0 1 0 0 0"}
+      - {series: 'tidegate_cluster_under_replicated_partitions{job="tidegate",instance="a"}', values: "66x14"}
+      - {series: 'tidegate_replica_lag_max_seconds{job="tidegate",instance="a"}', values: "60+60x14"}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 14m, exp_samples: [{labels: '{alertname="TidegateUnderReplicated"}', value: 1}]}
+  # Numbers are round.
+  - interval: 1m
+    input_series:
+      - {series: 'tidegate_replica_lag_max_seconds{job="tidegate",instance="a"}', values: "3.14159x10"}
+    alert_rule_test:
+      - alertname: TidegateFollowerSlow
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: tidegate, instance: a}
+            exp_annotations:
+              summary: "A follower of a is 3s behind"
+              description: "Writes with `acks=all` wait for it while it is in sync. Check the disks and the network of the other nodes."
+              runbook: docs/guide/alerts.md#tidegatefollowerslow

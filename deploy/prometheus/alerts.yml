@@ -1,5 +1,6 @@
 # Alerts for Tidegate nodes. `page` is for what loses or refuses records now, `ticket` for what will if nobody acts within days.
 # Each `runbook` is a path in Tidegate's repository.
+# One cause raises one alert: `unless` holds back those that only repeat a node's failure.
 groups:
   - name: tidegate
     rules:
@@ -11,12 +12,20 @@ groups:
           summary: "{{ $labels.instance }} does not answer"
           description: "Look whether the process runs (systemctl status tidegate) and read its log. What was acknowledged is on disk. Start it again; a start after a crash reads the end of each log first."
           runbook: docs/guide/alerts.md#tidegatedown
+      - alert: TidegateNodeMissing
+        expr: max by (job) (tidegate_cluster_nodes{state="fenced"}) > 0 unless on (job) (up == 0 or tidegate_node_confirmed == 0)
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "The cluster lacks {{ $value | printf `%.0f` }} of its nodes"
+          description: "No other alert names the node: it is no target of Prometheus, or it does not finish its start. `tidegate node list` shows it as fenced."
+          runbook: docs/guide/alerts.md#tidegatenodemissing
       - alert: TidegatePartitionsOffline
         expr: tidegate_partitions{state="offline"} > 0
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $value }} partitions on {{ $labels.instance }} are closed: nobody can read or write them"
+          summary: "{{ $value | printf `%.0f` }} partitions on {{ $labels.instance }} are closed: nobody can read or write them"
           description: "Run `tidegate topic health` to see which and why. The others serve. The node tries to open them again every 30 seconds."
           runbook: docs/guide/alerts.md#tidegatepartitionsoffline
       - alert: TidegatePartitionsReadOnly
@@ -24,7 +33,7 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $value }} partitions on {{ $labels.instance }} take no writes"
+          summary: "{{ $value | printf `%.0f` }} partitions on {{ $labels.instance }} take no writes"
           description: "A write or a sync has failed, and still fails when the node tries again. Look for disk errors in the system's log (dmesg); `tidegate topic health` names the partitions."
           runbook: docs/guide/alerts.md#tidegatepartitionsreadonly
       - alert: TidegateDiskFull
@@ -47,12 +56,12 @@ groups:
           runbook: docs/guide/alerts.md#tidegatediskfullsoon
       - alert: TidegateRequestsFail
         expr: |
-          sum by (job, instance) (rate(tidegate_requests_total{code=~"5.."}[5m]))
-            / sum by (job, instance) (rate(tidegate_requests_total[5m])) > 0.01
+          100 * sum by (job, instance) (rate(tidegate_requests_total{code=~"5.."}[5m]))
+            / sum by (job, instance) (rate(tidegate_requests_total[5m])) > 1
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.instance }} fail"
+          summary: "{{ $value | printf `%.0f` }}% of the requests to {{ $labels.instance }} fail"
           description: "The dashboard shows the status codes: 503 is overload, a stop, a full disk, or a partition that takes no writes; 504 a slow disk; 500 is in the node's log with its `request_id`."
           runbook: docs/guide/alerts.md#tidegaterequestsfail
       - alert: TidegateKafkaRequestsFail
@@ -69,7 +78,7 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "One sync of a hundred on {{ $labels.instance }} takes longer than {{ $value | humanizeDuration }}"
+          summary: "One sync of a hundred on {{ $labels.instance }} takes longer than {{ $value | printf `%.1f` }} s"
           description: "Every acknowledged write waits for a sync. Look for what else loads the disk (iostat -x 1); `tidegate doctor --data-dir DIR` measures it."
           runbook: docs/guide/alerts.md#tidegatesyncsareslow
       - alert: TidegateConnectionsRefused
@@ -80,25 +89,25 @@ groups:
           description: "As many are open as `limit.connections` allows. Look for a client that opens one for each request, or raise the limit."
           runbook: docs/guide/alerts.md#tidegateconnectionsrefused
       - alert: TidegateFilesRunOut
-        expr: process_open_fds{job="tidegate"} / process_max_fds{job="tidegate"} > 0.8
+        expr: 100 * process_open_fds{job="tidegate"} / process_max_fds{job="tidegate"} > 80
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its file descriptors open"
+          summary: "{{ $labels.instance }} has {{ $value | printf `%.0f` }}% of its file descriptors open"
           description: "Each partition and each connection takes one. Raise the limit (LimitNOFILE in the systemd unit) and restart the node, or delete unused topics."
           runbook: docs/guide/alerts.md#tidegatefilesrunout
       - alert: TidegateRestartsAgainAndAgain
         expr: changes(process_start_time_seconds{job="tidegate"}[30m]) > 2
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }} has restarted {{ $value }} times in 30 minutes"
+          summary: "{{ $labels.instance }} has restarted {{ $value | printf `%.0f` }} times in 30 minutes"
           description: "Its log says why before each end. Look for the system's out-of-memory killer, too (dmesg)."
           runbook: docs/guide/alerts.md#tidegaterestartsagainandagain
       - alert: TidegateRecordsLost
         expr: tidegate_recovery_lost_records_total > 0 and on (job, instance) time() - process_start_time_seconds < 86400
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} lost {{ $value }} records when its machine went down"
+          summary: "{{ $labels.instance }} lost {{ $value | printf `%.0f` }} records when its machine went down"
           description: "They were in topics with `durability=replicated`, whose writes are not synced. The log of the node's start names the partitions. Consumers that had read them are ahead of the log."
           runbook: docs/guide/alerts.md#tidegaterecordslost
       - alert: TidegateGroupFarBehind
@@ -106,7 +115,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "The group {{ $labels.group }} has not read {{ $value }} records of {{ $labels.topic }}"
+          summary: "The group {{ $labels.group }} has not read {{ $value | printf `%.0f` }} records of {{ $labels.topic }}"
           description: "`tidegate group describe` shows its members and which partitions wait. Retention deletes records whether they were read or not."
           runbook: docs/guide/alerts.md#tidegategroupfarbehind
       - alert: TidegateCompactionFailed
@@ -114,7 +123,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $value }} partitions on {{ $labels.instance }} are not compacted any more"
+          summary: "{{ $value | printf `%.0f` }} partitions on {{ $labels.instance }} are not compacted any more"
           description: "They grow until the node restarts. The node's log says why (`not compacted any more`); `tidegate log verify` checks the files of a stopped node."
           runbook: docs/guide/alerts.md#tidegatecompactionfailed
       - alert: TidegateNoController
@@ -130,23 +139,25 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $value }} partitions have too few replicas in sync"
+          summary: "{{ $value | printf `%.0f` }} partitions have too few replicas in sync"
           description: "They refuse writes with `acks=all`. `tidegate partition list` shows which replicas are missing; start their nodes."
           runbook: docs/guide/alerts.md#tidegatetoofewreplicas
       - alert: TidegateUnderReplicated
-        expr: max by (job) (tidegate_cluster_under_replicated_partitions) > 0
+        expr: |
+          max by (job) (tidegate_cluster_under_replicated_partitions) > 0
+            unless on (job) ALERTS{alertname=~"Tidegate(Down|NodeMissing|NodeUnconfirmed)", alertstate="firing"}
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $value }} partitions have a replica that is not in sync"
-          description: "Another failure may stop them. `tidegate node list` shows fenced nodes; a node that is online may have a slow disk or network."
+          summary: "{{ $value | printf `%.0f` }} partitions have a replica that is not in sync"
+          description: "Another failure may stop them. No node is down for long, so one may have a slow disk or a bad network. `tidegate partition list` shows it."
           runbook: docs/guide/alerts.md#tidegateunderreplicated
       - alert: TidegateFollowerSlow
-        expr: tidegate_replica_lag_max_seconds > 2
+        expr: tidegate_replica_lag_max_seconds > 2 unless on (job) (tidegate_cluster_under_replicated_partitions > 0)
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "A follower of {{ $labels.instance }} is {{ $value }} seconds behind"
+          summary: "A follower of {{ $labels.instance }} is {{ $value | printf `%.0f` | humanizeDuration }} behind"
           description: "Writes with `acks=all` wait for it while it is in sync. Check the disks and the network of the other nodes."
           runbook: docs/guide/alerts.md#tidegatefollowerslow
       - alert: TidegateNodeUnconfirmed
@@ -164,12 +175,19 @@ groups:
           summary: "{{ $labels.instance }} has found a damaged replica"
           description: "The node copies it anew by itself. Its disk may be failing."
           runbook: docs/guide/alerts.md#tidegatereplicadamaged
+      - alert: TidegateCertificateExpires
+        expr: min by (job, instance) (tidegate_tls_certificate_expiry_seconds > 0) - time() < 14 * 86400
+        labels: {severity: ticket}
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} expires within two weeks"
+          description: "Clients and other nodes will refuse it. Replace its files; the node needs no restart."
+          runbook: docs/guide/alerts.md#tidegatecertificateexpires
       - alert: TidegateTransactionOpen
         expr: tidegate_transaction_oldest_seconds > 120
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "A transaction has held up readers on {{ $labels.instance }} for {{ $value | humanizeDuration }}"
+          summary: "A transaction has held up readers on {{ $labels.instance }} for {{ $value | printf `%.0f` | humanizeDuration }}"
           description: "`tidegate transaction list` shows its caller, and `tidegate transaction abort` ends it."
           runbook: docs/guide/alerts.md#tidegatetransactionopen
       - alert: TidegateQueueStalled
@@ -185,7 +203,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "The next record of the queue {{ $labels.queue }} has waited for {{ $value | humanizeDuration }}"
+          summary: "The next record of the queue {{ $labels.queue }} has waited for {{ $value | printf `%.0f` | humanizeDuration }}"
           description: "Start more workers, or resume the queue. `tidegate queue describe` shows its workers."
           runbook: docs/guide/alerts.md#tidegatequeuebehind
       - alert: TidegateQueueLostRecords

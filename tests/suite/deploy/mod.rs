@@ -42,6 +42,7 @@ fn labels_of(selector: &Selector) -> Result<BTreeSet<&'static str>, String> {
     let own = match metric {
         Some(metric) => metric.labels,
         None if name == "up" => &[],
+        None if name == "ALERTS" => return Ok(SCRAPED.into()),
         None => return Err(format!("there is no metric {name}")),
     };
     let mut labels: BTreeSet<_> = own.iter().map(|label| label.name).chain(SCRAPED).collect();

@@ -28,7 +28,6 @@ const NOT_RUN: [(&str, &str); 20] = [
     ("README.md", "it reads until it is stopped"),
     ("README.md", "it belongs to the loops above"),
     ("docs/guide/cluster.md", "it needs several nodes"),
-    ("docs/guide/cluster.md", "it needs several nodes"),
     ("docs/guide/deploy.md", "it builds a binary for a quarter of an hour"),
     ("docs/guide/deploy.md", "it needs Docker"),
     ("docs/guide/deploy.md", "it needs Docker"),
@@ -41,6 +40,7 @@ const NOT_RUN: [(&str, &str); 20] = [
     ("docs/guide/groups.md", "it reads until it is stopped"),
     ("docs/guide/java.md", "`make test-outside` does these steps"),
     ("docs/guide/java.md", "`make test-outside` does these steps"),
+    ("docs/guide/kubernetes.md", "it needs Docker"),
     ("docs/guide/move-from-kafka.md", "it needs a Kafka cluster"),
     ("docs/guide/move-from-kafka.md", "it needs a Kafka cluster"),
     ("docs/guide/operate.md", "it starts a node in the foreground"),
@@ -48,6 +48,9 @@ const NOT_RUN: [(&str, &str); 20] = [
 
 /// The page whose commands need kcat.
 const KCAT_PAGE: &str = "docs/guide/kafka.md";
+
+/// The pages that need several machines. The scripts `production.py` and `kubernetes.py` of `tests/outside` run them.
+const MACHINE_PAGES: [&str; 3] = ["docs/guide/production.md", "docs/guide/maintain.md", "docs/guide/kubernetes.md"];
 
 /// The node's address on the pages.
 const ADDRESS: &str = "127.0.0.1:8080";
@@ -166,7 +169,7 @@ fn every_command_works() {
     let english: Vec<String> =
         pages().into_iter().filter(|page| TRANSLATED.iter().all(|(_, other)| other != page)).collect();
     let mut wrong = Vec::new();
-    for page in english.iter().filter(|page| *page != KCAT_PAGE) {
+    for page in english.iter().filter(|page| *page != KCAT_PAGE && !MACHINE_PAGES.contains(&page.as_str())) {
         let document = read(page);
         let found =
             complaints(&document).unwrap_or_else(|error| vec![format!("it could not be run to its end: {error:#}")]);

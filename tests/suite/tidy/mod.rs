@@ -132,18 +132,32 @@ fn opening_complaints(path: &str, text: &str) -> Option<String> {
     (!text.starts_with("//!") && !path.ends_with("/tests.rs")).then(|| format!("{path} does not open with `//!`"))
 }
 
-/// Links must lead to a file. If the text of a link is the name of a type or function, the file must declare it.
+/// The names by which links address the headings of a page.
+fn anchors(page: &str) -> impl Iterator<Item = String> {
+    let outside_of_code = page.split("\n```").step_by(2).flat_map(str::lines);
+    outside_of_code.filter_map(|line| line.strip_prefix('#')).map(|heading| {
+        let text = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+        text.chars().filter(|c| c.is_alphanumeric() || "-_".contains(*c)).collect()
+    })
+}
+
+/// Links must lead to a file, and to its heading if they name one. If the text of a link is the name of a type or
+/// function, the file must declare it.
 fn link_complaints(text: &str, read: impl Fn(&str) -> Option<String>) -> Vec<String> {
     let links = text.split("](").skip(1).zip(text.split("](")).filter_map(|(after, before)| {
         let target = after.split_once(')')?.0;
         let name = before.rsplit_once('[')?.1;
-        (!target.contains("://") && !target.starts_with('#')).then_some((name, target))
+        (!target.contains("://")).then_some((name, target))
     });
     links
         .filter_map(|(name, target)| {
-            let Some(content) = read(target) else {
+            let (file, anchor) = target.split_once('#').unwrap_or((target, ""));
+            let Some(content) = (if file.is_empty() { Some(text.to_owned()) } else { read(file) }) else {
                 return Some(format!("[{name}] leads to {target}, which is not there"));
             };
+            if !anchor.is_empty() && !anchors(&content).any(|known| known == anchor) {
+                return Some(format!("[{name}] leads to {target}, which is no heading"));
+            }
             let declared = name
                 .strip_prefix('`')
                 .and_then(|n| n.strip_suffix('`'))
@@ -273,11 +287,12 @@ fn nothing_large_grows() {
 /// Documents link only to existing files, types and functions.
 #[test]
 fn documents_name_what_exists() {
-    let made_up = "see [`A::b`](x.rs), [`c`](x.rs), [gone](y.md), [out](https://example.org)";
+    let made_up =
+        "# A `b`, c\n[`A::b`](x.rs), [`c`](x.rs), [gone](y.md), [out](https://example.org), [up](#a-b-c), [d](#d)";
     let read = |target: &str| (target == "x.rs").then(|| "fn b() {}".to_owned());
     assert_eq!(
         link_complaints(made_up, read),
-        ["x.rs declares no `c`", "[gone] leads to y.md, which is not there"],
+        ["x.rs declares no `c`", "[gone] leads to y.md, which is not there", "[d] leads to #d, which is no heading"],
         "the rule can fail"
     );
     let mut complaints = Vec::new();
@@ -290,6 +305,9 @@ fn documents_name_what_exists() {
         "openapi/README.md".into(),
         "findings/README.md".into(),
         "examples/README.md".into(),
+        "CHANGELOG.md".into(),
+        "sdk/python/README.md".into(),
+        "sdk/typescript/README.md".into(),
     ];
     for folder in ["docs", "docs/guide", "docs/decisions"] {
         let files =
@@ -301,7 +319,7 @@ fn documents_name_what_exists() {
     for document in documents {
         let path = root().join(&document);
         let read = |target: &str| {
-            let target = path.parent().unwrap().join(target.split('#').next().unwrap());
+            let target = path.parent().unwrap().join(target);
             if target.is_dir() {
                 Some(String::new())
             } else {
