@@ -38,7 +38,7 @@ start() {
 }
 case "$1" in
     daemon-reload) ;;
-    enable | start) start "$@" ;;
+    enable | start) ! flock -n /var/tidegate.pid true || start "$@" ;;
     disable | stop) stop ;;
     restart) stop; start ;;
     *) exit 2 ;;

@@ -123,6 +123,31 @@ test('the overview works with a node of the previous release', async ({ page, op
   await page.unrouteAll({ behavior: 'ignoreErrors' });
 });
 
+test('the overview names one cause once', async ({ page, open }) => {
+  const fault = (code: string) => ({ code, node_id: 1, detail: 'a detail', advice: 'an advice', since: 0 });
+  const causes: [string[], RegExp][] = [
+    [['disk-full'], /^The disk of node 1 is full.*4 partitions lack a replica/],
+    [['node-unconfirmed', 'no-controller', 'node-silent'], /^This node reaches no majority.*Node 1: a detail/],
+  ];
+  for (const [codes, text] of causes) {
+    await page.route('**/v1/cluster', async (route) => {
+      const health = { status: 'degraded', fault_count: codes.length, faults: codes.map(fault) };
+      await route.fulfill({ json: { ...(await (await route.fetch()).json()), under_replicated_partitions: 4, health } });
+    });
+    await open('');
+    await expect(page.getByRole('alert').filter({ hasNotText: /^Group/ })).toHaveText([text]);
+    await page.unrouteAll({ behavior: 'ignoreErrors' });
+  }
+});
+
+test('a config has its field beside its name, and the usual ones come first', async ({ page, open }) => {
+  await open('topics/shapes/configs');
+  const first = page.locator('.configs label').first();
+  await expect(first).toHaveText('cleanup.policy');
+  const [name, value] = [await first.boundingBox(), await page.getByLabel('cleanup.policy').boundingBox()];
+  expect(value!.x).toBeGreaterThan(name!.x + name!.width);
+});
+
 test('the keyboard is enough', async ({ page, open, site }) => {
   const { keyboard } = page;
   /** Presses Tab until the element has the focus. */

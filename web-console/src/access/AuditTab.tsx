@@ -58,7 +58,7 @@ export function AuditTab() {
           ),
         },
         { title: t('Principal'), cell: (row) => <span className="breaks">{row.principal ?? '–'}</span> },
-        { title: t('Operation'), cell: (row) => <span className="breaks">{row.operation ?? '–'}</span> },
+        { title: t('Operation'), cell: (row) => row.operation ?? '–' },
         { title: t('Resource'), isMinor: true, cell: (row) => <span className="breaks mono">{row.path}</span> },
         { title: t('Address'), isMinor: true, cell: (row) => row.host },
         {

@@ -22,15 +22,15 @@ const FAULTS: Record<string, [title: Message, next?: Message]> = {
   'link-cut': ['Two nodes do not reach each other'],
   'disk-stalled': ['A partition takes no writes'],
   'disk-full': [
-    'The disk is full',
-    'Lower the retention of a large topic, trim or delete one, or grow the disk. Writes then go on by themselves.',
+    'The disk of node {id} is full',
+    'Grow the disk, remove other files from it, or lower the retention of a large topic. The node then goes on by itself.',
   ],
   'compaction-failed': ['A compaction has failed'],
 };
 
-export function describeFault({ code, advice }: FaultDetail) {
+export function describeFault({ code, advice, node_id }: FaultDetail) {
   const [title, next] = FAULTS[code] ?? [];
-  return { title: title ? t(title) : code, next: next ? t(next) : advice };
+  return { title: title ? t(title, { id: String(node_id) }) : code, next: next ? t(next) : advice };
 }
 
 export const largestTopics = (): Trouble['link'] => ({
@@ -38,34 +38,69 @@ export const largestTopics = (): Trouble['link'] => ({
   to: { to: '/topics', search: { sort: 'size' } },
 });
 
+/** A node without a majority has all of these. */
+const WITHOUT_MAJORITY = ['node-unconfirmed', 'no-controller', 'node-silent'];
+
+const hasFault = ({ health }: ClusterDetail, code: string) => health.faults.some((fault) => fault.code === code);
+
+const lacking = ({ under_replicated_partitions: n }: ClusterDetail) =>
+  n > 0 ? t('{n} {n|partition lacks|partitions lack} a replica, so another failure can stop writes.', { n }) : '';
+
+function placeAndDetail({ node_id: node, topic, partition, detail }: FaultDetail) {
+  const place = [node !== undefined && t('Node {id}', { id: String(node) }), topic && `${topic}-${partition}`];
+  return `${place.filter(Boolean).join(', ')}: ${detail}`;
+}
+
+const lacksMajority = (cluster: ClusterDetail) => hasFault(cluster, 'node-unconfirmed') && hasFault(cluster, 'no-controller');
+
+function majorityTrouble({ health }: ClusterDetail): Trouble {
+  const silent = health.faults.filter((fault) => fault.code === 'node-silent').map((fault) => `${placeAndDetail(fault)}.`);
+  return {
+    tone: 'bad',
+    title: t('This node reaches no majority'),
+    reason: [t('It serves no requests until it does.'), ...silent].join(' '),
+    next: t(
+      'Start the nodes that are down, and check the network. If their data is lost, follow "Recover from a lost majority" in the guide.',
+    ),
+  };
+}
+
 /** One trouble for each kind of fault. */
-export function faultTroubles({ health: { faults } }: ClusterDetail): Trouble[] {
+function faultTroubles(cluster: ClusterDetail): Trouble[] {
+  const faults = cluster.health.faults.filter(({ code }) => !(lacksMajority(cluster) && WITHOUT_MAJORITY.includes(code)));
   const firsts = faults.filter((fault, index) => faults.findIndex((other) => other.code === fault.code) === index);
-  return firsts.map((fault) => {
-    const { code, node_id: node, topic, partition, detail } = fault;
-    const others = faults.filter((other) => other.code === code).length - 1;
-    const place = [node !== undefined && t('Node {id}', { id: String(node) }), topic && `${topic}-${partition}`].filter(Boolean).join(', ');
-    const reason = `${place}: ${detail}${others ? ` (${t('and {n} more', { n: others })})` : ''}`;
-    const link: Trouble['link'] = code === 'disk-full' ? largestTopics() : { label: t('Show all faults'), to: { to: '/cluster' } };
-    return { tone: 'bad', ...describeFault(fault), reason, link };
+  return firsts.map((fault): Trouble => {
+    const others = faults.filter((other) => other.code === fault.code).length - 1;
+    const more = others ? ` (${t('and {n} more', { n: others })})` : '';
+    const { title, next } = describeFault(fault);
+    if (fault.code === 'disk-full') {
+      const reason = `${t('The node takes no records. Partitions with enough replicas on other nodes still do.')} ${lacking(cluster)}`;
+      return { tone: 'bad', title: title + more, reason, next, link: largestTopics() };
+    }
+    return {
+      tone: 'bad',
+      title,
+      reason: placeAndDetail(fault) + more,
+      next,
+      link: { label: t('Show all faults'), to: { to: '/cluster' } },
+    };
   });
 }
 
 /** Faults are those of disks and logs. A cluster without faults can still lack a node or replicas. */
 export function nodeTroubles(cluster: ClusterDetail): Trouble[] {
-  const { under_replicated_partitions: n, nodes, controller, health } = cluster;
-  const lacking = n > 0 ? t('{n} {n|partition lacks|partitions lack} a replica, so another failure can stop writes.', { n }) : '';
+  const { nodes, controller } = cluster;
   const troubles = nodes
     .filter((node) => node.state === 'fenced')
     .map(({ node_id: id, client_address: address }): Trouble => ({
       tone: 'bad',
       title: t('Node {id} is down', { id: String(id) }),
-      reason: `${t('It does not answer at {address}, or it is still starting.', { address })} ${lacking}`,
+      reason: `${t('It does not answer at {address}, or it is still starting.', { address })} ${lacking(cluster)}`,
       next: t('Read its log, and start it again. It then copies what it has missed. If its data is lost, replace it.'),
       link: { label: t('Replace the node'), to: { to: '/cluster', search: { dialog: `replace-${id}` } } },
     }));
 
-  if (controller === undefined && !health.faults.some((fault) => fault.code === 'no-controller')) {
+  if (controller === undefined && !hasFault(cluster, 'no-controller')) {
     const next = t('Check that most nodes run, and the network between them.');
     troubles.push({
       tone: 'bad',
@@ -74,9 +109,10 @@ export function nodeTroubles(cluster: ClusterDetail): Trouble[] {
       next,
     });
   }
-  if (n > 0 && troubles.length === 0) {
+  if (lacksMajority(cluster)) troubles.unshift(majorityTrouble(cluster));
+  if (lacking(cluster) && troubles.length === 0 && !hasFault(cluster, 'disk-full')) {
     const next = t('After a restart, wait for the node to catch up. If this stays, check the disks and the network.');
-    troubles.push({ tone: 'warning', title: t('Replicas are behind'), reason: lacking, next });
+    troubles.push({ tone: 'warning', title: t('Replicas are behind'), reason: lacking(cluster), next });
   }
   return troubles;
 }

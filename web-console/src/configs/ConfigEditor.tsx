@@ -32,7 +32,8 @@ export function ConfigEditor(props: Props) {
   const changes = Object.entries(edits)
     .map(([name, text]) => [name, text ? normalise(name, text) : null] as const)
     .filter(([name, value]) => (value === null ? configs[name]?.source === owner : value !== configs[name]?.value));
-  const rank = (name: string) => Object.keys(CONFIGS).indexOf(topicConfigOf(name));
+  const known = Object.keys(CONFIGS);
+  const rank = (name: string) => (known.includes(topicConfigOf(name)) ? known.indexOf(topicConfigOf(name)) : known.length);
   const shown = Object.entries(configs)
     .filter(([name]) => name.includes(q.toLowerCase()))
     .sort(([a], [b]) => rank(a) - rank(b));

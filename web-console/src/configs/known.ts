@@ -29,6 +29,7 @@ export const CONFIGS: Record<string, [help: Message, choices?: string[]]> = {
   'max.compaction.lag.ms': ['The longest time before a record is compacted.'],
   'idempotency.window.ms': ['How long an Idempotency-Key is remembered.'],
   'idempotency.window.entries': ['How many Idempotency-Keys a partition remembers.'],
+  'queue.hold.ms': ['How long after their retention records are kept for a queue that has not finished them.'],
   'segment.bytes': ['The size at which a new segment begins.'],
   'segment.ms': ['The time after which a new segment begins.'],
   'segment.index.bytes': ["The size of a segment's index at which a new segment begins."],

@@ -12,8 +12,17 @@ export const overview = {
   'Lacks a replica': '缺少副本',
   'Leads {leaders} of its {n} {n|partition|partitions}': '{n} 个分区，领导其中 {leaders} 个',
   'Lower the retention of a large topic, or grow the disk.': '请缩短大主题的保留期，或扩容磁盘。',
-  'Lower the retention of a large topic, trim or delete one, or grow the disk. Writes then go on by themselves.':
-    '请缩短大主题的保留期、裁剪或删除主题，或扩容磁盘。之后写入会自动恢复。',
+  'Grow the disk, remove other files from it, or lower the retention of a large topic. The node then goes on by itself.':
+    '请扩容磁盘、删除其上的其他文件，或缩短大主题的保留期。之后节点会自动恢复。',
+  'The disk of node {id} is full': '节点 {id} 的磁盘已满',
+  'The node takes no records. Partitions with enough replicas on other nodes still do.':
+    '该节点不再接收消息。在其他节点上有足够副本的分区仍可写入。',
+  'This node reaches no majority': '本节点联系不上多数节点',
+  'It serves no requests until it does.': '在此之前它不处理任何请求。',
+  'Start the nodes that are down, and check the network. If their data is lost, follow "Recover from a lost majority" in the guide.':
+    '请启动宕机的节点并检查网络。若其数据已丢失，请按指南中的“Recover from a lost majority”操作。',
+  '{size} of records': '消息共 {size}',
+  'Disk full': '磁盘已满',
   'Start the nodes that have its replicas.': '请启动持有其副本的节点。',
   'Next step:': '下一步：',
   'No group is behind.': '没有积压的消费组。',

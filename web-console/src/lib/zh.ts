@@ -70,7 +70,6 @@ export const zh = {
   'and {n} more': '另有 {n} 个',
   'A partition is offline': '有分区离线',
   'A partition takes no writes': '有分区无法写入',
-  'The disk is full': '磁盘已满',
   'A node serves no requests': '有节点不处理请求',
   'The metadata of two nodes differs': '两个节点的元数据不一致',
   'A replica has records that its leader lacks': '有副本含有 leader 缺少的消息',
@@ -327,7 +326,9 @@ export const zh = {
   'This deletes an unknown number of records. It cannot be undone.': '将删除数量未知的记录，且无法撤销。',
   'This deletes {n} {n|record|records} ({size}). It cannot be undone.': '将删除 {n} 条记录（{size}），且无法撤销。',
   '{n} {n|group reads|groups read} this topic: {names}': '有 {n} 个消费组在读取此主题：{names}',
-  'The node takes a sample every 5 seconds.': '节点每 5 秒采样一次。',
+  'The chart begins in a few seconds.': '图表将在几秒后开始显示。',
+  'How long after their retention records are kept for a queue that has not finished them.':
+    '保留期结束后，为尚未处理完的队列继续保留消息的时长。',
   'Bytes per second': '每秒字节数',
   Copied: '已复制',
   'The browser does not allow copying': '浏览器不允许复制',

@@ -23,6 +23,7 @@ import { TrafficCharts } from '../ui/Chart';
 import { Copyable } from '../ui/Copy';
 import { Loaded } from '../ui/Failure';
 import { Page, Section } from '../ui/Page';
+import { Status } from '../ui/Status';
 import { GroupBacklog, QueueBacklog, useBacklogTroubles } from './backlogs';
 import { Changes } from './Changes';
 
@@ -57,10 +58,11 @@ export function OverviewPage() {
   );
 }
 
+const isFull = ({ health }: ClusterDetail, id: number) => health.faults.some((fault) => fault.code === 'disk-full' && fault.node_id === id);
+
 /** The disks that are nearly full, and have no fault yet. */
-function diskTroubles({ health }: ClusterDetail, stats?: ClusterStats): Trouble[] {
-  const isFull = (id: number) => health.faults.some((fault) => fault.code === 'disk-full' && fault.node_id === id);
-  const nodes = stats?.nodes.filter((node) => (diskUse(node) ?? 0) >= NEARLY_FULL && !isFull(node.node_id)) ?? [];
+function diskTroubles(cluster: ClusterDetail, stats?: ClusterStats): Trouble[] {
+  const nodes = stats?.nodes.filter((node) => (diskUse(node) ?? 0) >= NEARLY_FULL && !isFull(cluster, node.node_id)) ?? [];
   return nodes.map((node) => ({
     tone: 'warning',
     title: t('The disk of node {id} is nearly full', { id: String(node.node_id) }),
@@ -100,7 +102,7 @@ function Nodes({ cluster, stats }: { cluster: ClusterDetail; stats?: ClusterStat
                 <Link to="/cluster" className="name">
                   {t('Node {id}', { id: String(node.node_id) })}
                 </Link>
-                <NodeState node={node} />
+                {isFull(cluster, node.node_id) ? <Status tone="bad">{t('Disk full')}</Status> : <NodeState node={node} />}
                 {node.node_id === cluster.controller && cluster.nodes.length > 1 && (
                   <Badge variant="light" tt="none" ml="auto">
                     {t('Controller')}
@@ -108,7 +110,9 @@ function Nodes({ cluster, stats }: { cluster: ClusterDetail; stats?: ClusterStat
                 )}
               </Group>
               <Text size="xs" c="dimmed">
-                {[counts, own?.size_bytes !== undefined && bytes(own.size_bytes), node.rack].filter(Boolean).join(' · ')}
+                {[counts, own?.size_bytes !== undefined && t('{size} of records', { size: bytes(own.size_bytes) }), node.rack]
+                  .filter(Boolean)
+                  .join(' · ')}
               </Text>
               {own?.disk_total_bytes !== undefined && <Disk stats={own} />}
             </Stack>

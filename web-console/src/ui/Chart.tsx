@@ -128,7 +128,7 @@ export function Chart<Sample extends { timestamp?: number }>({ title, history, s
       {!hasLine && (
         <Center h={HEIGHT + 28}>
           <Text size="sm" c="dimmed">
-            {t('The node takes a sample every 5 seconds.')}
+            {t('The chart begins in a few seconds.')}
           </Text>
         </Center>
       )}
