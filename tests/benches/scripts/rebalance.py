@@ -17,12 +17,11 @@ from pathlib import Path
 parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("program")
 parser.add_argument("--rounds", type=int, default=3)
-parser.add_argument("--seconds", type=int, default=15, help="of each measurement")
+parser.add_argument("--seconds", type=int, default=60, help="of a measurement with a command; one at rest takes half")
 parser.add_argument("--rate", type=int, default=1_000, help="requests a second, each with one record of 1 KiB")
-parser.add_argument("--mebibytes", type=int, default=600, help="of records before the load begins")
-parser.add_argument("--throttle", help="the default is that of the commands")
+parser.add_argument("--mebibytes", type=int, default=640, help="of records before the load begins")
+parser.add_argument("--throttle", default="8MiB", help="all five nodes share one disk, so this is below the commands' default")
 OPTIONS = parser.parse_args()
-THROTTLE = f" --throttle {OPTIONS.throttle}" if OPTIONS.throttle else ""
 
 
 def address(node, port):
@@ -50,10 +49,12 @@ def start(stack, folder, node):
 def measure(name, words=None):
     """Returns p99 in ms."""
     load = f"bench produce --topic orders --records-per-request 1 --connections 32 --rate {OPTIONS.rate} -o json -q"
-    with subprocess.Popen(command(f"{load} --duration {OPTIONS.seconds}s --warmup 1s"), stdout=subprocess.PIPE) as bench:
+    throttled = f"{words} --throttle {OPTIONS.throttle}"
+    seconds = OPTIONS.seconds if words else OPTIONS.seconds // 2
+    with subprocess.Popen(command(f"{load} --duration {seconds}s --warmup 1s"), stdout=subprocess.PIPE) as bench:
         time.sleep(1.5)
         begun = time.monotonic()
-        said = f"; {run(words + THROTTLE).splitlines()[0]} in {time.monotonic() - begun:.1f} s" if words else ""
+        said = f"; {run(throttled).splitlines()[0]} in {time.monotonic() - begun:.1f} s" if words else ""
         if time.monotonic() - begun > OPTIONS.seconds:
             raise SystemExit("the command has outlasted the load; raise --seconds")
         result = json.load(bench.stdout)

@@ -66,12 +66,12 @@ fn leaders_are_even_soon_after_a_rolling_restart() {
     nodes.shows(3, "/v1/nodes", |list| spread(list, "leaders") == 0).unwrap();
 }
 
-/// A command names what keeps it from ending, and does not report moves that were cancelled.
+/// The throttle holds from the start. A command names what keeps it from ending, and reports no cancelled moves.
 #[test]
 fn a_rebalance_that_cannot_end_says_why() {
     let mut nodes = Nodes::running(3).unwrap();
-    must(&nodes, 1, "PUT", "/v1/topics/t", &json!({"partitions": 4, "replication_factor": 1}));
-    for partition in (0..4).cycle().take(16) {
+    must(&nodes, 1, "PUT", "/v1/topics/t", &json!({"partitions": 24, "replication_factor": 1}));
+    for partition in 0..24 {
         let records = json!({"records": [{"partition": partition, "value": "x".repeat(900_000)}]});
         must(&nodes, 1, "POST", "/v1/topics/t/records", &records);
     }
@@ -83,8 +83,11 @@ fn a_rebalance_that_cannot_end_says_why() {
         let id = &running["items"][0]["reassignment_id"];
         let cancel = format!("partition move cancel {id}");
         let (_, said) = command(&nodes, 1, "cluster rebalance --throttle 1GiB --timeout 1s");
+        let size = |stats: &Value| stats["nodes"][3]["size_bytes"].as_u64().unwrap_or(0);
+        let copied = size(&nodes.shows(1, "/v1/stats/cluster", |stats| size(stats) > 0).unwrap());
         says(&nodes, 1, &cancel, 0, "");
         assert!(said.contains(&cancel), "{said}");
+        assert!(copied < 5 * 900_000, "the first batches of six partitions have passed the throttle: {copied}");
     });
 
     says(&nodes, 1, "cluster rebalance --throttle 1GiB", 0, "moved");

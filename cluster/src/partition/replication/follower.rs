@@ -163,6 +163,8 @@ impl Follower {
         self.truncate().await?;
         self.partition()?.reporter.clear(FaultKind::ReplicaDiverged);
         self.tell(Message::Interrupted(None)).await?;
+        let turn = self.partition().map(|partition| partition.context.links.turn(partition.id()))?;
+        turn.await;
 
         let mut known = KnownOffsets::default();
         let mut lacks_producers = self.partition()?.is_out_of_sync();

@@ -30,6 +30,8 @@ const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10).saturating_add(EXCHAN
 const SESSION_PAUSE: Duration = Duration::from_millis(50);
 /// The most bytes of a node that are received and not yet written. It is more than the largest batch.
 const RECEIVED_BYTES_MAX: u32 = 64 << 20;
+/// The least time between the first fetches of two throttled replicas. The bytes of the earlier one arrive in it.
+const FIRST_FETCH_PAUSE: Duration = Duration::from_millis(10);
 
 /// The session of a call has ended without its result.
 #[derive(Debug, thiserror::Error)]
@@ -80,8 +82,17 @@ struct Shared {
 pub(crate) struct Links {
     shared: Shared,
     links: Mutex<BTreeMap<NodeId, OpenLink>>,
-    /// When each throttled reassignment may copy again, by its id.
-    throttled_until: Mutex<BTreeMap<u64, Instant>>,
+    /// By the id of the reassignment.
+    paces: Mutex<BTreeMap<u64, Arc<Pace>>>,
+}
+
+/// The pace at which this node copies for one throttled reassignment.
+#[derive(Debug)]
+struct Pace {
+    /// When the bytes so far are paid for.
+    until: Mutex<Instant>,
+    /// The replicas that have not begun wait for it in turn.
+    first_fetch: tokio::sync::Mutex<()>,
 }
 
 #[derive(Debug)]
@@ -104,7 +115,7 @@ impl Links {
     ) -> Arc<Self> {
         let shared =
             Shared { transport, node, metadata, memory: Arc::new(Semaphore::new(RECEIVED_BYTES_MAX as usize)) };
-        Arc::new(Self { shared, links: Mutex::default(), throttled_until: Mutex::default() })
+        Arc::new(Self { shared, links: Mutex::default(), paces: Mutex::default() })
     }
 
     /// This node, with the id of its data directory.
@@ -122,27 +133,46 @@ impl Links {
         self.links.lock().entry(leader).or_insert_with(start).link.clone()
     }
 
-    /// The pause after `bytes` of a partition were copied. There is one only while a throttled reassignment fills a new
-    /// replica.
+    /// The pause before the first fetch of a throttled replica. Without it, all replicas of a reassignment would get
+    /// their first batches at once, whatever the throttle.
+    pub(super) fn turn(&self, id: &TopicPartition) -> impl Future<Output = ()> + use<> {
+        let throttled = self.pace_of(id);
+        async move {
+            let Some((pace, _)) = throttled else { return };
+            let _turn = pace.first_fetch.lock().await;
+            sleep(FIRST_FETCH_PAUSE).await;
+            let until = *pace.until.lock();
+            sleep_until(until).await;
+        }
+    }
+
+    /// The pause after `bytes` of a throttled replica were copied.
     pub(super) fn throttle(&self, id: &TopicPartition, bytes: usize) -> impl Future<Output = ()> + use<> {
-        let image = &self.shared.metadata.borrow().image;
-        let me = self.shared.node.node_id;
-        let state = image.topic(id.topic.as_str()).and_then(|topic| topic.partition(id.partition));
-        let moving = state.filter(|state| !state.in_sync.contains(&me)).and_then(|state| state.moving.as_ref());
-        let until = moving.filter(|moving| bytes > 0 && !moving.origin.contains(&me)).and_then(|moving| {
-            let rate = image.throttle_of(moving.reassignment)?.max(1);
-            let mut throttled = self.throttled_until.lock();
-            let now = Instant::now();
-            throttled.retain(|_, until| *until > now);
-            let until = throttled.entry(moving.reassignment).or_insert(now);
-            *until += Duration::from_secs_f64(bytes as f64 / rate as f64);
-            Some(*until)
+        let until = self.pace_of(id).filter(|_| bytes > 0).map(|(pace, rate)| {
+            let mut until = pace.until.lock();
+            *until = Instant::now().max(*until) + Duration::from_secs_f64(bytes as f64 / rate as f64);
+            *until
         });
         async move {
             if let Some(until) = until {
                 sleep_until(until).await;
             }
         }
+    }
+
+    /// The pace and its bytes per second, while a throttled reassignment fills this node's new replica of a partition.
+    fn pace_of(&self, id: &TopicPartition) -> Option<(Arc<Pace>, u64)> {
+        let image = &self.shared.metadata.borrow().image;
+        let me = self.shared.node.node_id;
+        let state = image.topic(id.topic.as_str())?.partition(id.partition)?;
+        let moving = state.moving.as_ref().filter(|it| !it.origin.contains(&me) && !state.in_sync.contains(&me))?;
+        let rate = image.throttle_of(moving.reassignment)?.max(1);
+
+        let now = Instant::now();
+        let mut paces = self.paces.lock();
+        paces.retain(|_, pace| Arc::strong_count(pace) > 1 || *pace.until.lock() > now);
+        let new = || Arc::new(Pace { until: Mutex::new(now), first_fetch: tokio::sync::Mutex::default() });
+        Some((Arc::clone(paces.entry(moving.reassignment).or_insert_with(new)), rate))
     }
 }
 
