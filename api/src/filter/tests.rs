@@ -115,3 +115,54 @@ proptest! {
         }
     }
 }
+
+/// The short ways select what the whole value selects. `[value][0]` hides the fields and the texts from them.
+#[test]
+fn named_fields_and_needed_texts_change_no_match() {
+    let values = [
+        r#"{"a":"x","b":{"c":"yz"},"n":1}"#,
+        r#" { "a" : "y" , "b" : { "c" : "x" } } "#,
+        r#"{"a":"\u0078"}"#,
+        r#"{"\u0061":"x"}"#,
+        r#"{"a":"y","a":"x"}"#,
+        r#"{"a":"x","a":"y"}"#,
+        r#"{"a":"say \"x\""}"#,
+        r#"{"a":["x"],"b":{"a":"x"}}"#,
+        r#"{"a":null,"n":2}"#,
+        r#"{"a":""}"#,
+        r#"{"a":"x"} and more"#,
+        r#"{"a":"x","b":"#,
+        r#"["a","x"]"#,
+        "x",
+    ];
+    let sources = [
+        "$.a == 'x'",
+        "'x' == $.a",
+        "$.a == ''",
+        "$.a != 'x'",
+        "!($.a == 'x')",
+        "($.a == 'x') == false",
+        r#"$.a == 'say "x"'"#,
+        "$.a == 'q' || $.n == 2",
+        "$.a == 'q' || $.b.c == 'x'",
+        "$.a == 'x' && $.n == 1",
+        "$.a == 'q' ? false : true",
+        "$.b.c.startsWith('y') || $.b.c.endsWith('x') || $.a.contains('ay')",
+        "has($.a) && size($) == 1",
+        "$.exists(name, name == 'n') && $.a == 'x'",
+        "[{'a': 'q'}].all(value, value.a == 'q') && has($.n)",
+        "$ == 'x'",
+    ];
+    for source in sources {
+        let selected = |name| {
+            let filter = expression(&source.replace('$', name)).compile_with(None, '?').unwrap().unwrap();
+            Vec::from_iter(values.into_iter().filter(|value| result(&filter, value) == Ok(Some(true))))
+        };
+        let expected = selected("[value][0]");
+        assert!(!expected.is_empty(), "{source}");
+        assert_eq!(selected("value"), expected, "{source}");
+    }
+
+    let misspelt = expression("value.town == 'Bern'").compile_with(None, '?').unwrap().unwrap();
+    assert_eq!(result(&misspelt, ORDER), Ok(None));
+}

@@ -7,7 +7,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::Serialize;
-use tidegate_client::{Client, ClusterDescription, Error, MoveGoal, MovePlan, NodeDescription, ProposedMove};
+use tidegate_client::{
+    Client, ClusterDescription, Error, MoveGoal, MovePlan, NodeDescription, ProposedMove, Reassignment,
+};
 use tidegate_types::ErrorCode;
 use tokio::time::{Instant, sleep};
 
@@ -25,6 +27,7 @@ const NOTE_INTERVAL: Duration = Duration::from_secs(5);
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The most partitions in one reassignment.
 const PARTITIONS_MAX: usize = 10_000;
+const HIDDEN_TOPICS: &str = "a leaving node has replicas of topics that you may not describe";
 const NO_LEADER: &str = "partitions with no leader cannot move; `tidegate cluster health` says what they lack";
 
 #[derive(Debug, clap::Args)]
@@ -69,7 +72,7 @@ impl Outcome {
 
     fn summary(&self) -> String {
         let partitions = things(self.moved_partitions as u64, "partition");
-        let mebibytes = self.copied_bytes.div_ceil(1 << 20);
+        let mebibytes = (self.copied_bytes + (1 << 19)) >> 20;
         match (self.moved_partitions, self.dry_run) {
             (0, _) => "nothing to move".to_owned(),
             (_, true) => format!("would move {partitions} and copy {mebibytes} MiB"),
@@ -137,10 +140,14 @@ pub(crate) async fn run(
 
     // An impossible plan fails before a node is drained.
     let moves = invocation.watched(rebalance.plan()).await?;
+    rebalance.check_coverage(&moves).await?;
     if arguments.dry_run {
         rebalance.outcome.add(&moves);
-    } else {
-        rebalance.finish(invocation).await?;
+    } else if let Err(failure) = rebalance.finish(invocation).await {
+        if !rebalance.leaving.is_empty() {
+            invocation.output.note("the nodes stay drained; run the command again, or `tidegate node undrain`");
+        }
+        return Err(failure);
     }
 
     let outcome = &rebalance.outcome;
@@ -188,6 +195,20 @@ fn staying_brokers(cluster: &ClusterDescription, leaving: &BTreeSet<u64>) -> Res
 }
 
 impl Rebalance<'_> {
+    /// A plan leaves out the topics that the caller may not describe, so it may not empty the leaving nodes.
+    async fn check_coverage(&self, moves: &[ProposedMove]) -> Result<(), Failure> {
+        let is_covered = |nodes: &[NodeDescription]| {
+            let mut leaving = nodes.iter().filter(|node| self.leaving.contains(&node.node_id));
+            leaving
+                .all(|node| moves.iter().filter(|it| it.from.contains(&node.node_id)).count() as u64 >= node.replicas)
+        };
+        // Topics may have come or gone during the plan, and it begins at the targets of running moves.
+        let is_fine = is_covered(&self.outcome.nodes)
+            || is_covered(&self.client.list_nodes().await?)
+            || self.client.reassignments().await?.iter().any(|it| it.state == "running");
+        if is_fine { Ok(()) } else { Err(Failure::Local(HIDDEN_TOPICS.to_owned())) }
+    }
+
     async fn finish(&mut self, invocation: &Invocation) -> Result<(), Failure> {
         let begun_at = Instant::now();
         let mut noted_at = begun_at;
@@ -206,7 +227,7 @@ impl Rebalance<'_> {
             };
 
             if invocation.timeout().is_some_and(|timeout| begun_at.elapsed() >= timeout) {
-                return Err(Failure::TooLate(format!("{waiting}; the moves go on, and the same command continues")));
+                return Err(Failure::TooLate(format!("{waiting}; the same command continues")));
             }
             if noted_at.elapsed() >= NOTE_INTERVAL {
                 noted_at = Instant::now();
@@ -225,8 +246,9 @@ impl Rebalance<'_> {
         for node in leaving.iter().filter(|node| node.state == "online") {
             self.client.drain_node(node.node_id, true).await?;
         }
-        if let Some(waiting) = running {
-            return Ok(Step::Waiting(if cluster.offline_partitions > 0 { NO_LEADER.to_owned() } else { waiting }));
+        if !running.is_empty() {
+            self.cancel_moves_to_leaving(&running).await?;
+            return Ok(Step::Waiting(self.progress(&running, &cluster)));
         }
 
         if !self.has_planned || leaving.iter().any(|node| node.replicas > 0) {
@@ -239,34 +261,54 @@ impl Rebalance<'_> {
         self.remove_leaving().await.map(|()| Step::Done)
     }
 
-    /// Describes the moves in progress, if there are any.
-    ///
     /// # Errors
     /// If somebody has cancelled moves that this command waits for.
-    async fn running_moves(&mut self) -> Result<Option<String>, Failure> {
-        let moves = self.client.reassignments().await?;
+    async fn running_moves(&mut self) -> Result<Vec<Reassignment>, Failure> {
+        let mut moves = self.client.reassignments().await?;
         let mut ids_of_cancelled = moves.iter().filter(|it| it.state == "cancelled").map(|it| it.reassignment_id);
         if let Some(id) = ids_of_cancelled.find(|id| self.awaited.contains(id)) {
             return Err(Failure::Local(format!("reassignment {id} was cancelled")));
         }
-        let running = Vec::from_iter(moves.iter().filter(|it| it.state == "running"));
-        self.awaited.extend(running.iter().map(|it| it.reassignment_id));
+        moves.retain(|it| it.state == "running");
+        self.awaited.extend(moves.iter().map(|it| it.reassignment_id));
+        Ok(moves)
+    }
 
+    /// Such moves are in vain, and they never end if their node is dead.
+    async fn cancel_moves_to_leaving(&mut self, running: &[Reassignment]) -> Result<(), Error> {
+        for reassignment in running {
+            let mut awaited = reassignment.moving.iter().flat_map(|partition| &partition.waiting_for);
+            if awaited.any(|node| self.leaving.contains(node)) {
+                self.awaited.remove(&reassignment.reassignment_id);
+                self.client.cancel_reassignment(reassignment.reassignment_id).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Says what the moves wait for.
+    fn progress(&self, running: &[Reassignment], cluster: &ClusterDescription) -> String {
         let moving = Vec::from_iter(running.iter().flat_map(|it| &it.moving));
         let nodes = BTreeSet::from_iter(moving.iter().flat_map(|partition| &partition.waiting_for));
-        let nodes = Vec::from_iter(nodes.into_iter().map(u64::to_string)).join(", ");
-        let left = things(moving.len() as u64, "partition");
-        let earlier = running.iter().find(|it| it.throttle_bytes_per_second != Some(self.throttle));
-        let advice = earlier.map_or_else(String::new, |it| {
-            format!("; they have another throttle until `tidegate partition move cancel {}`", it.reassignment_id)
-        });
-        Ok((!moving.is_empty()).then(|| format!("{left} left to move; waiting for these nodes: {nodes}{advice}")))
+        let down = cluster.nodes.iter().find(|node| node.state == "fenced" && nodes.contains(&node.node_id));
+        let slower = running.iter().find(|it| it.throttle_bytes_per_second != Some(self.throttle));
+
+        let reason = if cluster.offline_partitions > 0 {
+            NO_LEADER.to_owned()
+        } else if let Some(NodeDescription { node_id, .. }) = down {
+            format!("node {node_id} is down: start it, or decommission it")
+        } else if let Some(Reassignment { reassignment_id: id, .. }) = slower {
+            format!("they have another throttle until `tidegate partition move cancel {id}`")
+        } else {
+            format!("waiting for these nodes: {}", Vec::from_iter(nodes.into_iter().map(u64::to_string)).join(", "))
+        };
+        format!("{} left to move; {reason}", things(moving.len() as u64, "partition"))
     }
 
     async fn begin_moves(&mut self) -> Result<Step, Failure> {
         let moves = self.plan().await?;
         if self.has_planned && moves.is_empty() {
-            return Err(Failure::Local("a leaving node has replicas of topics that you may not describe".to_owned()));
+            return Err(Failure::Local(HIDDEN_TOPICS.to_owned()));
         }
         for part in moves.chunks(PARTITIONS_MAX) {
             let plan = MovePlan { throttle_bytes_per_second: Some(self.throttle), ..part.iter().cloned().collect() };

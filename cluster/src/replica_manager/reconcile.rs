@@ -19,6 +19,9 @@ use crate::metadata::image::{Topic, VersionedImage};
 use crate::partition::{Assignment, Partition, RoleChange};
 use crate::stored::blocking;
 
+/// The logs that a running node creates at a time. They wait for syncs, and need little processor time.
+const CREATIONS_MAX: usize = 32;
+
 /// Whether a log is opened for the first time, or after a failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Attempt {
@@ -93,11 +96,12 @@ impl PartitionRegistry {
                 partition.set_role(assignment).await;
             }
         }
+        let is_starting = self.unopened.load(Ordering::Relaxed) > 0;
         let mut opening = stream::iter(new)
             .map(|(index, assignment)| async move {
                 (index, self.open_partition(topic, index, assignment, Attempt::First).await)
             })
-            .buffer_unordered(self.config.recovery_threads.max(1));
+            .buffer_unordered(if is_starting { self.config.recovery_threads.max(1) } else { CREATIONS_MAX });
         let mut opened = Vec::new();
         while let Some((index, slot)) = opening.next().await {
             opened.extend(slot.partition().map(|partition| partition.id().clone()));

@@ -3,6 +3,7 @@
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tidegate_tests::campaigns::failover::load::Load;
+use tidegate_tests::guarded::Caller;
 use tidegate_tests::nodes::Nodes;
 
 use super::{command, must};
@@ -24,6 +25,7 @@ fn says(nodes: &Nodes, node: u8, words: &str, code: i32, text: &str) {
 fn three_nodes_become_five_and_three_again() {
     let mut nodes = Nodes::running(3).unwrap();
     must(&nodes, 1, "PUT", "/v1/topics/t", &json!({"partitions": 12}));
+    must(&nodes, 1, "PUT", "/v1/topics/idle", &json!({"partitions": 20}));
     let load = Load::start(&nodes, &[1, 2, 3]).unwrap();
     load.progresses(&nodes).unwrap();
     says(&nodes, 1, "node decommission 3", 1, "the quorum needs 3 nodes");
@@ -34,6 +36,9 @@ fn three_nodes_become_five_and_three_again() {
     says(&nodes, 4, "cluster rebalance", 0, "moved");
     let spread_out = must(&nodes, 4, "GET", "/v1/nodes", &Value::Null);
     assert!(spread(&spread_out, "replicas") <= 1 && spread(&spread_out, "leaders") <= 2, "{spread_out}");
+    let topic = must(&nodes, 4, "GET", "/v1/topics/t", &Value::Null);
+    let replicas = topic["partitions"].as_array().unwrap().iter().flat_map(|it| it["replicas"].as_array().unwrap());
+    assert!(replicas.filter(|node| **node == 4).count() >= 7, "the new node lacks its share of the load: {topic}");
     load.progresses(&nodes).unwrap();
 
     nodes.kill(5).unwrap();
@@ -94,4 +99,34 @@ fn a_rebalance_that_cannot_end_says_why() {
     nodes.kill(4).unwrap();
     nodes.shows(1, "/v1/nodes/4", |node| node["state"] == "fenced").unwrap();
     says(&nodes, 1, "node decommission 4 --timeout 5s", 1, "no leader");
+}
+
+/// The earlier moves wait for the dead node, so the command replaces them.
+#[test]
+fn a_target_that_has_died_is_decommissioned() {
+    let mut nodes = Nodes::running(3).unwrap();
+    must(&nodes, 1, "PUT", "/v1/topics/t", &json!({"partitions": 4}));
+    for partition in 0..4 {
+        let records = json!({"records": [{"partition": partition, "value": "x".repeat(100_000)}]});
+        must(&nodes, 1, "POST", "/v1/topics/t/records", &records);
+    }
+    nodes.set(4, "process.roles", "broker").start_all().unwrap();
+    says(&nodes, 1, "cluster rebalance --throttle 1KiB --timeout 1s", 5, "left to move");
+    nodes.kill(4).unwrap();
+    nodes.shows(1, "/v1/nodes/4", |node| node["state"] == "fenced").unwrap();
+    says(&nodes, 1, "node decommission 4 --timeout 40s", 0, "removed node 4");
+}
+
+/// The plan of this user cannot empty the node, so nothing is drained.
+#[test]
+fn a_decommission_needs_the_right_to_describe_all_topics() {
+    let mut nodes = Nodes::new(3).unwrap();
+    nodes.start_with_accounts().unwrap();
+    nodes.set(4, "process.roles", "broker").set(4, "auth.required", "true").start_all().unwrap();
+    let key = nodes.at.authorization.unwrap().trim_start_matches("Bearer ");
+    let admin = Caller::anonymous(nodes.at.client(1)).with(key);
+    admin.must("PUT", "/v1/topics/t", &json!({"partitions": 4, "replication_factor": 1})).unwrap();
+    let operator = admin.user("operator", &["allow describe cluster", "allow alter cluster"]).unwrap();
+
+    says(&nodes, 1, &format!("node decommission 4 --dry-run --token {}", operator.token), 1, "may not describe");
 }

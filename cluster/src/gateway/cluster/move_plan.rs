@@ -109,13 +109,14 @@ fn propose(topics: &[Arc<Topic>], racks: &Racks, replicas_min: usize) -> Result<
         return Err(too_large(format!("a plan places at most {REPLICAS_MAX} replicas, and fewer on many nodes")));
     }
 
-    let current: Vec<_> = current.map(<[NodeId]>::to_vec).collect();
+    let replicas_of = |topic: &Arc<Topic>| topic.partitions.iter().map(|it| it.target_replicas().to_vec()).collect();
+    let current: Vec<_> = topics.iter().map(replicas_of).collect();
     let planned = move_plan::plan(&current, racks, replicas_min).ok_or_else(too_few)?;
 
     let names = topics.iter().flat_map(|topic| topic.partition_names());
     let moves: Vec<_> = names
-        .zip(current)
-        .zip(planned)
+        .zip(current.into_iter().flatten())
+        .zip(planned.into_iter().flatten())
         .map(|((partition, from), to)| ProposedMove { partition, from, to, size_bytes: None })
         .filter(|proposed| proposed.from != proposed.to)
         .collect();

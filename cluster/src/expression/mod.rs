@@ -4,6 +4,9 @@
 //! to read the variable [`IN_TIME`] first, which stops existing when the time is over. Between two such reads, a value
 //! can at most double.
 
+mod json;
+mod needed_text;
+
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
@@ -22,6 +25,8 @@ use regex_automata::nfa::thompson;
 use regex_syntax::ast::{self, Ast, ClassSetItem};
 use rustix::time::{ClockId, clock_gettime};
 use tidegate_types::{Offset, PartitionIndex, Record};
+
+use self::needed_text::{NeededText, is_value};
 
 /// The processor time for one record.
 const RECORD_TIME: Duration = Duration::from_millis(50);
@@ -53,6 +58,11 @@ pub struct TooExpensive(pub Offset);
 /// A checked expression. It evaluates one record at a time.
 pub struct Expression {
     tree: IdedExpr,
+    needed_text: Option<NeededText>,
+    /// The name in each `value.name`.
+    fields: Vec<String>,
+    /// How often `value` occurs, with a name or without.
+    uses_of_value: usize,
     /// The standard functions, and one for each pattern.
     functions: Context<'static, 'static>,
     patterns: usize,
@@ -77,7 +87,7 @@ impl Expression {
         if source.len() > SOURCE_BYTES_MAX {
             return Err(format!("an expression has at most {SOURCE_BYTES_MAX} bytes"));
         }
-        let mut tree = PrattParser::new().max_recursion_depth(DEPTH_MAX / 2).parse(source).map_err(|errors| {
+        let parsed = PrattParser::new().max_recursion_depth(DEPTH_MAX / 2).parse(source).map_err(|errors| {
             errors
                 .errors
                 .first()
@@ -87,19 +97,23 @@ impl Expression {
         let functions = Context::with_env(Arc::clone(&STANDARD));
         let mut expression = Self {
             tree: IdedExpr::default(),
+            needed_text: None,
+            fields: Vec::new(),
+            uses_of_value: 0,
             functions,
             patterns: 0,
             pattern_bytes: 0,
             folded_classes: 0,
             is_exhausted: Arc::default(),
         };
+        let mut tree = parsed.clone();
         expression.prepare(&mut tree, &[], 0)?;
-        Ok(Self { tree, ..expression })
+        Ok(Self { tree, needed_text: NeededText::of(&parsed), ..expression })
     }
 
     /// An estimate of its memory in bytes.
     pub fn memory(&self) -> usize {
-        (64 << 10) + self.pattern_bytes
+        (64 << 10) + self.pattern_bytes + self.needed_text.as_ref().map_or(0, NeededText::memory)
     }
 
     /// Checks the names in `node`, compiles its patterns, and adds the checks of the time. `bound` are the variables of
@@ -113,13 +127,17 @@ impl Expression {
             // The evaluator recognises the result of a loop by its plain name.
             Expr::Ident(name) if name.starts_with('@') => Vec::new(),
             Expr::Ident(name) if VARIABLES.iter().chain(&TYPES).chain(bound).any(|known| known == name) => {
+                self.uses_of_value += usize::from(name == "value");
                 check_time_before(node);
                 Vec::new()
             }
             Expr::Ident(name) => {
                 return Err(format!("there is no variable '{name}'; there are {}", VARIABLES.join(", ")));
             }
-            Expr::Select(select) => vec![&mut select.operand],
+            Expr::Select(select) => {
+                self.fields.extend(is_value(&select.operand).then(|| select.field.clone()));
+                vec![&mut select.operand]
+            }
             Expr::List(list) => list.elements.iter_mut().collect(),
             Expr::Map(map) => {
                 let entries = map.entries.iter_mut().flat_map(|entry| match &mut entry.expr {
@@ -201,10 +219,15 @@ impl Expression {
     /// # Errors
     /// [`TooExpensive`].
     pub fn evaluate(&self, partition: PartitionIndex, record: &Record<'_>) -> Result<Option<bool>, TooExpensive> {
+        if self.needed_text.as_ref().zip(record.value).is_some_and(|(needed, value)| needed.rules_out(value)) {
+            return Ok(Some(false));
+        }
+
         let is_exhausted = &*self.is_exhausted;
         let variables = Variables {
             partition,
             record,
+            fields: (self.fields.len() == self.uses_of_value).then_some(&self.fields),
             values: Default::default(),
             begun: Instant::now(),
             measured_from: OnceLock::new(),
@@ -281,6 +304,8 @@ fn check_time_before(node: &mut IdedExpr) {
 struct Variables<'a> {
     partition: PartitionIndex,
     record: &'a Record<'a>,
+    /// The only fields of the value that are used, if that is known.
+    fields: Option<&'a [String]>,
     values: [OnceLock<Option<Box<dyn Val>>>; VARIABLES.len()],
     begun: Instant,
     measured_from: OnceLock<Duration>,
@@ -305,8 +330,8 @@ impl Variables<'_> {
             "key" => text_or_bytes(record.key),
             "value" => record
                 .value
-                .and_then(|value| serde_json::from_slice(value).ok())
-                .map_or_else(|| text_or_bytes(record.value), from_json),
+                .and_then(|value| json::read(value, self.fields))
+                .unwrap_or_else(|| text_or_bytes(record.value)),
             "text" => String::from_utf8_lossy(record.value.unwrap_or_default()).into_owned().into(),
             "headers" => record
                 .headers
@@ -334,25 +359,4 @@ impl VariableResolver for Variables<'_> {
 
 fn text_or_bytes(bytes: Option<&[u8]>) -> Value {
     bytes.map_or(Value::Null, |bytes| std::str::from_utf8(bytes).map_or_else(|_| bytes.to_vec().into(), Value::from))
-}
-
-/// Whole numbers become `int`, like the literals of an expression. `cel::to_value` makes the positive ones `uint`, and
-/// then `value.n + 1` is an error.
-fn from_json(json: serde_json::Value) -> Value {
-    use serde_json::Value as Json;
-    match json {
-        Json::Null => Value::Null,
-        Json::Bool(flag) => Value::Bool(flag),
-        Json::Number(n) => n
-            .as_i64()
-            .map(Value::Int)
-            .or(n.as_u64().map(Value::UInt))
-            .or(n.as_f64().map(Value::Float))
-            .unwrap_or(Value::Null),
-        Json::String(text) => text.into(),
-        Json::Array(items) => items.into_iter().map(from_json).collect::<Vec<_>>().into(),
-        Json::Object(fields) => {
-            fields.into_iter().map(|(name, value)| (name, from_json(value))).collect::<HashMap<_, _>>().into()
-        }
-    }
 }

@@ -1,0 +1,153 @@
+#!/usr/bin/env python3
+"""`make bench WHAT=chores`: filters, groups, waiting polls and new partitions, beside an earlier build.
+
+Each measurement has new nodes. The builds take turns, and each uses its own command line.
+"""
+
+import argparse
+import csv
+import io
+import json
+import socket
+import statistics
+import subprocess
+import tempfile
+import time
+import urllib.parse
+import urllib.request
+import zipfile
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+
+PORT = 18380
+POLLS = 5_000
+parser = argparse.ArgumentParser(description=__doc__)
+parser.add_argument("program")
+parser.add_argument("baseline")
+parser.add_argument("parts", nargs="*", help="filters, groups, polls or partitions; by default all")
+parser.add_argument("--flights", help="the path of flights.csv.zip; filters need it")
+parser.add_argument("--partitions", type=int, default=10_000)
+parser.add_argument("--rounds", type=int, default=5)
+OPTIONS = parser.parse_intermixed_args()
+FOLDERS = tempfile.TemporaryDirectory()
+
+
+@dataclass
+class Node:
+    program: str
+    pid: int
+
+    def run(self, words, **options):
+        command = [self.program, *words.split(), "-q", "--server", f"127.0.0.1:{PORT}"]
+        return subprocess.run(command, check=True, **({"stdout": subprocess.DEVNULL} | options))
+
+    def call(self, path, body=None, method=None):
+        headers = {"Content-Type": "application/json"}
+        data = None if body is None else json.dumps(body).encode()
+        request = urllib.request.Request(f"http://127.0.0.1:{PORT}/v1/{path}", data, headers, method=method)
+        with urllib.request.urlopen(request) as response:
+            return response.read()
+
+    def resident_kibibytes(self):
+        return int(Path(f"/proc/{self.pid}/status").read_text().partition("VmRSS:")[2].split()[0])
+
+
+@contextmanager
+def started(program, nodes=1):
+    # The folders stay to the end: ext4 without a journal creates files slowly for minutes after many were deleted.
+    folder = tempfile.mkdtemp(dir=FOLDERS.name)
+    words = f"serve --listen 127.0.0.1:{PORT}" if nodes == 1 else f"dev --nodes {nodes} --port {PORT}"
+    quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
+    with subprocess.Popen([program, *words.split(), "--data-dir", f"{folder}/data"], **quiet) as process:
+        try:
+            node = Node(program, process.pid)
+            node.run("cluster health --exit-when-healthy --timeout 30s")
+            yield node
+        finally:
+            process.terminate()
+
+
+def seconds_of(action, *arguments):
+    begun = time.monotonic()
+    action(*arguments)
+    return time.monotonic() - begun
+
+
+@cache
+def flights():
+    def value(text):
+        return None if text == "NA" else int(text) if text.lstrip("-").isdigit() else text
+
+    with zipfile.ZipFile(OPTIONS.flights) as archive:
+        rows = csv.DictReader(io.TextIOWrapper(archive.open("flights.csv")))
+        lines = (json.dumps({name: value(text) for name, text in row.items()}, separators=",:") for row in rows)
+        return "\n".join(lines).encode()
+
+
+def filters(program):
+    queries = {"contains": ["N14228"], "filter": ['value.tailnum == "N14228"', "value.dep_delay > 600"]}
+    with started(program) as node:
+        node.run("topic create flights -p 4")
+        node.run("produce flights", input=flights())
+        figures = {}
+        for name, texts in queries.items():
+            for text in texts:
+                path = f"topics/flights/export.ndjson?{urllib.parse.urlencode({name: text})}"
+                assert node.call(path), "no flight matches"
+                figures[f"export with {name}={text}, s"] = seconds_of(node.call, path)
+        return figures
+
+
+def groups(program):
+    with started(program) as node:
+        node.run("topic create read -p 4")
+        node.run("bench produce --topic read --records 1000000 --record-bytes 100 --duration 5m --no-verify")
+        plain = seconds_of(node.run, "consume read")
+        grouped = seconds_of(node.run, "consume read --group readers")
+        return {"plain reading, s": plain, "reading as a group, s": grouped, "rate of the group to plain": plain / grouped}
+
+
+def polls(program):
+    with started(program) as node, ExitStack() as stack:
+        node.run("topic create idle -p 1")
+        requests = []
+        for number in range(POLLS):
+            member = f"groups/g{number}/members/m"
+            cursor = json.loads(node.call(member, {"topics": ["idle"]}, "PUT"))["cursor"]
+            body = json.dumps({"cursor": cursor, "max_wait_ms": 25_000})
+            head = f"POST /v1/{member}/poll HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json"
+            requests.append(f"{head}\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
+
+        before = node.resident_kibibytes()
+        for request in requests:
+            stack.enter_context(socket.create_connection(("127.0.0.1", PORT))).sendall(request)
+        # The allocator returns free memory after a second.
+        time.sleep(3)
+        return {"a waiting poll, KiB": (node.resident_kibibytes() - before) / POLLS}
+
+
+def partitions(program):
+    def create(node):
+        node.run(f"topic create many -p {OPTIONS.partitions} -r 3 --timeout 10m")
+        node.run("cluster health --exit-when-healthy --timeout 10m")
+
+    with started(program, nodes=3) as node:
+        return {f"{OPTIONS.partitions} new partitions with three replicas, s": seconds_of(create, node)}
+
+
+def main():
+    parts = {part.__name__: part for part in [filters, groups, polls, partitions]}
+    for name in OPTIONS.parts or parts:
+        rounds = [(parts[name](OPTIONS.program), parts[name](OPTIONS.baseline)) for _ in range(OPTIONS.rounds)]
+        for figure in rounds[0][0]:
+            ours, theirs = (statistics.median(side[figure] for side in sides) for sides in zip(*rounds))
+            ratios = sorted(new[figure] / old[figure] for new, old in rounds)
+            spread = f"{statistics.median(ratios):.3f} ({ratios[0]:.3f} to {ratios[-1]:.3f})"
+            print(f"{figure}: {ours:.3f}, before {theirs:.3f}; ratio {spread}", flush=True)
+
+
+if __name__ == "__main__":
+    with FOLDERS:
+        main()
