@@ -73,7 +73,13 @@ pub(crate) struct Assignment {
 impl Assignment {
     /// The assignment of `node`; `None` if it has no copy of the partition.
     pub(crate) fn of(topic: &Topic, partition: PartitionIndex, node: NodeId) -> Option<Self> {
-        let state = topic.partition(partition).filter(|state| state.replicas.contains(&node))?;
+        topic.partition(partition).filter(|state| state.replicas.contains(&node))?;
+        Self::as_replica(topic, partition, node)
+    }
+
+    /// The assignment of `node`, also if it is no replica any more; `None` if the partition does not exist.
+    pub(crate) fn as_replica(topic: &Topic, partition: PartitionIndex, node: NodeId) -> Option<Self> {
+        let state = topic.partition(partition)?;
         let epoch = state.leader_epoch;
         let role = match state.leader {
             Some(leader) if leader == node => RoleChange::Leading { epoch },

@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
 use tidegate_storage::{PartitionLog, RecoveryReport};
 use tidegate_types::{PartitionIndex, TopicPartition};
@@ -80,6 +81,10 @@ impl PartitionRegistry {
         let mut slots = known.map(|open| open.slots.clone()).unwrap_or_default();
         let moved: HashMap<_, _> = slots.extract_if(|index, _| self.assignment(topic, *index).is_none()).collect();
         if !moved.is_empty() {
+            let retirements = moved.iter().filter_map(|(index, slot)| {
+                Some(slot.partition()?.retire(Assignment::as_replica(topic, *index, self.config.node_id)?))
+            });
+            join_all(Vec::from_iter(retirements)).await;
             self.remove_partitions(topic, &moved).await;
         }
         if known.is_some_and(|open| open.topic.config != topic.config) {

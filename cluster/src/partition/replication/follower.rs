@@ -40,6 +40,9 @@ const BACKOFF_MIN: Duration = Duration::from_millis(20);
 /// The longest pause after a failed call, and the pause after an error of this node's log.
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
+/// The longest hand-over of a removed replica. The node applies no other metadata meanwhile.
+const RETIREMENT_MAX: Duration = Duration::from_secs(1);
+
 /// Why copying has stopped. It begins again after a pause.
 #[derive(Debug, thiserror::Error)]
 enum FollowError {
@@ -68,6 +71,18 @@ impl Partition {
         // A partition that was closed needs no role.
         let _ = self.mailbox.send(Message::Assign(assignment.clone())).await;
         self.follow(&assignment);
+    }
+
+    /// Lets a replica that a move has removed finish a [hand-over](super::hand_over) before it is closed.
+    pub(crate) async fn retire(&self, last: Assignment) {
+        let role = last.role;
+        let mut offsets = self.watch();
+        let handed_over = async {
+            // Errors mean that the partition is closed.
+            let _ = self.mailbox.send(Message::Assign(last)).await;
+            let _ = offsets.wait_for(|now| !role.is_later_than(now.role)).await;
+        };
+        let _ = tokio::time::timeout(RETIREMENT_MAX, handed_over).await;
     }
 
     /// Starts to copy the log of the assigned leader when the role has begun. The copying from an earlier leader goes
@@ -119,8 +134,9 @@ impl Follower {
     async fn run(self) {
         let mut backoff = BACKOFF_MIN;
         let mut trouble = None;
+        let mut has_begun = false;
         loop {
-            let Err(error) = self.copy(&mut backoff, trouble).await;
+            let Err(error) = self.copy(&mut backoff, &mut has_begun, trouble).await;
             tracing::debug!(leader = %self.leader, %error, "copying the leader's log was interrupted");
             trouble = self.report(&error);
 
@@ -159,12 +175,18 @@ impl Follower {
     }
 
     /// Returns when an error occurs.
-    async fn copy(&self, backoff: &mut Duration, mut trouble: Option<Trouble>) -> Result<Infallible, FollowError> {
+    async fn copy(
+        &self,
+        backoff: &mut Duration,
+        has_begun: &mut bool,
+        mut trouble: Option<Trouble>,
+    ) -> Result<Infallible, FollowError> {
         self.truncate().await?;
         self.partition()?.reporter.clear(FaultKind::ReplicaDiverged);
         self.tell(Message::Interrupted(None)).await?;
-        let turn = self.partition().map(|partition| partition.context.links.turn(partition.id()))?;
-        turn.await;
+        if !std::mem::replace(has_begun, true) {
+            self.partition().map(|partition| partition.context.links.turn(partition.id()))?.await;
+        }
 
         let mut known = KnownOffsets::default();
         let mut lacks_producers = self.partition()?.is_out_of_sync();
@@ -285,7 +307,9 @@ impl Follower {
         *known = KnownOffsets { log_start: log_start.get(), high_watermark: high_watermark.get() };
         self.follow_offsets(log_start, high_watermark).await?;
 
-        let pause = self.partition().map(|partition| partition.context.links.throttle(partition.id(), bytes))?;
+        // The leader may wait for a replica that has reached the high watermark.
+        let old_bytes = if log_end < high_watermark { bytes } else { 0 };
+        let pause = self.partition().map(|partition| partition.context.links.throttle(partition.id(), old_bytes))?;
         pause.await;
         Ok(has_gaps)
     }

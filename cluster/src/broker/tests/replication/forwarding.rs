@@ -129,6 +129,46 @@ async fn a_planned_change_waits_for_a_slow_follower() {
     cluster.stop().await;
 }
 
+/// The end of a move is a planned change too, also if it removes the follower that the leader waits for.
+#[tokio::test(flavor = "multi_thread")]
+async fn written_appends_outlast_the_removal_of_their_leader() {
+    for target in [vec![id(B), id(C)], vec![id(B)]] {
+        let cluster = Cluster::start(3, &[]).await;
+        assert_eq!(cluster.write(A, "m1").await, Ok(0));
+        cluster.disks[C].set_plan(FaultPlan { sync_delay: Duration::from_millis(100), ..FaultPlan::default() });
+        let pending = cluster.write_to_leader(A, "m2", Acks::All).await;
+        until("C has got the record", cluster.way(C, A).subscribe().wait_for(|way| way.batches == 2)).await.unwrap();
+
+        cluster.shared.decide(Command::Reassign { moves: vec![((cluster.topic.id, FIRST), target)], throttle: None });
+        assert_eq!(pending.wait(LONG).await.unwrap().base_offset.get(), 1);
+        assert_eq!(cluster.write(B, "m3").await, Ok(2));
+        cluster.disks[C].set_plan(FaultPlan::default());
+        cluster.stop().await;
+    }
+}
+
+/// The leader waits for a new replica as soon as that has caught up, so the throttle must let it go on.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_throttle_does_not_delay_new_records() {
+    let cluster = Cluster::start(3, &[]).await;
+    let reassign = async |replicas: &[usize], throttle| {
+        let moves = vec![((cluster.topic.id, FIRST), replicas.iter().copied().map(id).collect())];
+        cluster.shared.decide(Command::Reassign { moves, throttle });
+        cluster.brokers[C].partitions().wait_for_version(cluster.brokers[C].metadata().version).await;
+    };
+    reassign(&[A, B], None).await;
+    cluster.until_in_sync(A, &[A, B]).await;
+
+    // C does not learn that the move has ended.
+    cluster.shared.isolate(&[A]);
+    reassign(&[A, B, C], Some(1)).await;
+    cluster.shared.isolate(&[C]);
+    cluster.until_in_sync(A, &[A, B, C]).await;
+    assert_eq!((cluster.write(A, "m1").await, cluster.state().in_sync.len()), (Ok(0), 3));
+    cluster.shared.isolate(&[]);
+    cluster.stop().await;
+}
+
 /// A planned change of the leader waits for the appends that the old leader has written. The new leader has them.
 #[tokio::test(flavor = "multi_thread")]
 async fn written_appends_outlast_a_planned_change() {
