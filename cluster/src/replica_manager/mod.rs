@@ -22,6 +22,7 @@ mod lag;
 mod mending;
 mod reconcile;
 pub(crate) mod registry;
+mod removal;
 mod replication;
 mod reports;
 mod retention;

@@ -8,11 +8,12 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
-use tidegate_storage::{PartitionLog, RecoveryReport};
+use tidegate_storage::{PartitionLog, RecoveryReport, RetiredLog};
 use tidegate_types::{PartitionIndex, TopicPartition};
 use tokio::task::JoinHandle;
 
 use super::registry::{OpenTopic, OpenTopics, PartitionRegistry, Slot};
+use super::removal::{remove_now, remove_slowly};
 use crate::error::Error;
 use crate::faults::FaultKind;
 use crate::metadata::command::PartitionId;
@@ -54,7 +55,7 @@ impl PartitionRegistry {
             // removed before any partition is opened, because a new topic of the same name uses the same directories.
             self.topics.store(Arc::new(kept));
             for open in deleted.values() {
-                self.remove_partitions(&open.topic, &open.slots).await;
+                remove_now(self.retire_partitions(&open.topic, &open.slots).await).await;
                 self.faults.forget(open.topic.id);
                 self.context.counts.forget(&open.topic.name);
             }
@@ -85,7 +86,8 @@ impl PartitionRegistry {
                 Some(slot.partition()?.retire(Assignment::as_replica(topic, *index, self.config.node_id)?))
             });
             join_all(Vec::from_iter(retirements)).await;
-            self.remove_partitions(topic, &moved).await;
+            let retired = self.retire_partitions(topic, &moved).await;
+            tokio::spawn(remove_slowly(retired, Arc::clone(&self.removing)));
         }
         if known.is_some_and(|open| open.topic.config != topic.config) {
             for partition in slots.values().filter_map(Slot::partition) {
@@ -267,8 +269,8 @@ impl PartitionRegistry {
         self.context.role_changes.send_modify(|changes| *changes += 1);
     }
 
-    /// Closes partitions that were deleted or moved to other nodes, and removes them.
-    async fn remove_partitions(&self, topic: &Topic, slots: &HashMap<PartitionIndex, Slot>) {
+    /// Closes partitions that were deleted or moved to other nodes, and takes their files out of use.
+    async fn retire_partitions(&self, topic: &Topic, slots: &HashMap<PartitionIndex, Slot>) -> Vec<RetiredLog> {
         let ids: Vec<_> =
             slots.keys().map(|index| TopicPartition { topic: topic.name.clone(), partition: *index }).collect();
         for partition in slots.values().filter_map(Slot::partition) {
@@ -278,11 +280,11 @@ impl PartitionRegistry {
         for id in &ids {
             self.faults.reporter(topic.id, id.clone()).clear_all();
         }
-        self.remove_logs(ids).await;
+        self.retire_logs(ids).await
     }
 
-    /// Removes the files of closed partitions and their entries in the checkpoints.
-    pub(super) async fn remove_logs(&self, ids: Vec<TopicPartition>) {
+    /// Takes the files of closed partitions out of use, and removes their entries in the checkpoints.
+    pub(super) async fn retire_logs(&self, ids: Vec<TopicPartition>) -> Vec<RetiredLog> {
         // A new topic of the same name must not find the old recovery points and log starts. No entry is added once the
         // log is closed.
         if let Err(error) = self.forget(ids.clone(), false).await {
@@ -291,20 +293,21 @@ impl PartitionRegistry {
             tracing::warn!(%error, "the checkpoint entries of removed partitions were not removed, so their empty directories stay");
             // Removing the logs may free the disk space that the checkpoints need.
             if self.forget(ids.clone(), true).await.is_err() {
-                return;
+                return Vec::new();
             }
         }
+        let mut retired = Vec::new();
         for id in ids {
             let store = Arc::clone(&self.store);
             let path = id.clone();
-            match tokio::task::spawn_blocking(move || store.remove_log(&path)).await {
-                Ok(Ok(())) => {}
-                Ok(Err(error)) => {
+            match blocking(move || store.retire_log(&path)).await {
+                Ok(log) => retired.extend(log),
+                Err(error) => {
                     tracing::warn!(partition = %id, %error, "its files were not removed; the next start removes or reports them")
                 }
-                Err(error) => tracing::warn!(partition = %id, %error, "removing its files was cut off"),
             }
         }
+        retired
     }
 
     /// Removes the checkpoint entries of removed partitions. With `empty_logs`, their logs are emptied first.

@@ -96,6 +96,8 @@ pub(crate) struct PartitionRegistry {
     pub(super) topics: ArcSwap<OpenTopics>,
     /// Held by the task that changes `topics`.
     pub(super) changing: Mutex<()>,
+    /// Held while the files of moved replicas are removed.
+    pub(super) removing: Arc<Mutex<()>>,
     /// The metadata version that `topics` corresponds to.
     pub(super) version: watch::Sender<u64>,
     /// Partitions that the node's start has still to open.
@@ -169,6 +171,7 @@ impl PartitionRegistry {
             faults: Faults::new(clock),
             topics: ArcSwap::default(),
             changing: Mutex::new(()),
+            removing: Arc::default(),
             version: watch::channel(0).0,
             unopened: AtomicUsize::new(0),
             planned: parking_lot::Mutex::default(),

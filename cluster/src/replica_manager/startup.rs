@@ -85,7 +85,7 @@ impl PartitionRegistry {
                 partitions = ids.len(),
                 "removing partitions that were deleted or moved while the node was down"
             );
-            self.remove_logs(ids).await;
+            super::removal::remove_now(self.retire_logs(ids).await).await;
         }
         Ok(())
     }

@@ -48,7 +48,7 @@ use crate::segment::torn_tail::UNSYNCED_BYTES_MAX;
 
 pub mod disk_pool;
 mod journal;
-mod removal;
+pub(crate) mod removal;
 mod replay;
 
 pub use crate::files::directory_identity::{DirectoryIdentity, FIRST_FORMAT, JOURNAL_FORMAT};

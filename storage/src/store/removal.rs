@@ -2,6 +2,7 @@
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use tidegate_types::{TopicId, TopicPartition};
 use uuid::Uuid;
@@ -9,10 +10,28 @@ use uuid::Uuid;
 use super::Store;
 use crate::Error;
 use crate::files::segment_files::{DELETED_DIRECTORY, remove_set_aside};
+use crate::io::Io;
 use crate::journal::LogKey;
 
 /// The suffix of a damaged replica that is being copied anew.
 const DAMAGED: &str = "damaged";
+
+/// The files of a log that is no longer used.
+#[derive(Debug)]
+pub struct RetiredLog {
+    io: Arc<dyn Io>,
+    path: PathBuf,
+}
+
+impl RetiredLog {
+    /// Blocks until the files are removed.
+    ///
+    /// # Errors
+    /// [`Error::Io`].
+    pub fn remove(self) -> Result<(), Error> {
+        unless_missing(self.io.remove_dir_all(&self.path).map_err(Error::io("remove", &self.path)))
+    }
+}
 
 impl Store {
     /// Removes the directory of a partition. It is renamed first, so it is no longer used even if removing takes long
@@ -21,10 +40,19 @@ impl Store {
     /// # Errors
     /// [`Error::Io`].
     pub fn remove_log(&self, tp: &TopicPartition) -> Result<(), Error> {
-        let retired = self.set_aside(&self.root.join(tp.to_string()), DELETED_DIRECTORY);
-        unless_missing(
-            retired.and_then(|retired| self.io.remove_dir_all(&retired).map_err(Error::io("remove", &retired))),
-        )
+        self.retire_log(tp)?.map_or(Ok(()), RetiredLog::remove)
+    }
+
+    /// Only renames the directory of a partition. The next start removes it, unless the caller has. `None` if it does
+    /// not exist.
+    ///
+    /// # Errors
+    /// [`Error::Io`].
+    pub fn retire_log(&self, tp: &TopicPartition) -> Result<Option<RetiredLog>, Error> {
+        match self.set_aside(&self.root.join(tp.to_string()), DELETED_DIRECTORY) {
+            Ok(path) => Ok(Some(RetiredLog { io: Arc::clone(&self.io), path })),
+            Err(error) => unless_missing(Err(error)).map(|()| None),
+        }
     }
 
     /// Forgets a closed log and renames its directory, so that [`Store::open_log`] begins an empty one.

@@ -2,10 +2,9 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use super::contents::Change;
-use super::plan::{FaultPlan, Operation};
+use super::plan::Operation;
 use super::{Faulty, Step, power_is_out};
 use crate::io::{File, Lock};
 
@@ -14,22 +13,6 @@ use crate::io::{File, Lock};
 pub(super) struct FaultyFile {
     pub(super) disk: Faulty,
     pub(super) inode: u64,
-}
-
-impl FaultyFile {
-    /// Blocks without holding the lock, so that only the calling thread waits.
-    fn stall(&self, pick: impl Fn(&FaultPlan) -> Duration) {
-        let mut state = self.disk.state();
-        let delay = pick(&state.plan);
-        if !delay.is_zero() {
-            // Only an endless stall ends with its plan.
-            self.disk.replanned.wait_while_for(
-                &mut state,
-                |state| delay < Duration::MAX || pick(&state.plan) == delay,
-                delay,
-            );
-        }
-    }
 }
 
 impl File for FaultyFile {
@@ -48,7 +31,7 @@ impl File for FaultyFile {
     }
 
     fn write_all_at(&self, parts: &[&[u8]], position: u64) -> io::Result<()> {
-        self.stall(|plan| plan.write_delay);
+        self.disk.stall(|plan| plan.write_delay);
         let mut state = self.disk.state();
         let position = usize::try_from(position).map_err(io::Error::other)?;
         let mut bytes = parts.concat();
@@ -84,7 +67,7 @@ impl File for FaultyFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.stall(|plan| plan.sync_delay);
+        self.disk.stall(|plan| plan.sync_delay);
         let mut state = self.disk.state();
         let state = &mut *state;
         state.sync_count += 1;

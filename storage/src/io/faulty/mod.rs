@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
@@ -178,6 +179,20 @@ impl Faulty {
     /// An empty disk without faults.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Blocks without holding the lock, so that only the calling thread waits.
+    fn stall(&self, pick: impl Fn(&FaultPlan) -> Duration) {
+        let mut state = self.state();
+        let delay = pick(&state.plan);
+        if !delay.is_zero() {
+            // Only an endless stall ends with its plan.
+            self.replanned.wait_while_for(
+                &mut state,
+                |state| delay < Duration::MAX || pick(&state.plan) == delay,
+                delay,
+            );
+        }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

@@ -115,6 +115,7 @@ impl Io for Faulty {
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
+        self.stall(|plan| plan.removal_delay);
         let mut state = self.state();
         let directory = state.directory(path)?;
         let entry = state.entry(path)?;

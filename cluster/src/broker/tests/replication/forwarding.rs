@@ -147,6 +147,21 @@ async fn written_appends_outlast_the_removal_of_their_leader() {
     }
 }
 
+/// The files of a large replica can take seconds to remove. Other partitions need the next metadata meanwhile.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_removal_of_a_moved_replica_delays_no_metadata() {
+    let cluster = Cluster::start(3, &[]).await;
+    cluster.disks[C].set_plan(FaultPlan { removal_delay: Duration::MAX, ..FaultPlan::default() });
+    let moves = vec![((cluster.topic.id, FIRST), vec![id(A), id(B)])];
+    cluster.shared.decide(Command::Reassign { moves, throttle: None });
+
+    let applied = cluster.brokers[C].partitions().wait_for_version(cluster.brokers[C].metadata().version);
+    let is_applied = tokio::time::timeout(LONG, applied).await.is_ok();
+    cluster.disks[C].set_plan(FaultPlan::default());
+    assert!(is_applied);
+    cluster.stop().await;
+}
+
 /// The leader waits for a new replica as soon as that has caught up, so the throttle must let it go on.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_throttle_does_not_delay_new_records() {
