@@ -16,12 +16,12 @@ export const overview = {
     '请扩容磁盘、删除其上的其他文件，或缩短大主题的保留期。之后节点会自动恢复。',
   'The disk of node {id} is full': '节点 {id} 的磁盘已满',
   'The node takes no records. Partitions with enough replicas on other nodes still do.':
-    '该节点不再接收消息。在其他节点上有足够副本的分区仍可写入。',
+    '该节点不再接收记录。在其他节点上有足够副本的分区仍可写入。',
   'This node reaches no majority': '本节点联系不上多数节点',
   'It serves no requests until it does.': '在此之前它不处理任何请求。',
   'Start the nodes that are down, and check the network. If their data is lost, follow "Recover from a lost majority" in the guide.':
     '请启动宕机的节点并检查网络。若其数据已丢失，请按指南中的“Recover from a lost majority”操作。',
-  '{size} of records': '消息共 {size}',
+  '{size} of records': '记录共 {size}',
   'Disk full': '磁盘已满',
   'Start the nodes that have its replicas.': '请启动持有其副本的节点。',
   'Next step:': '下一步：',

@@ -72,7 +72,7 @@ export const zh = {
   'A partition takes no writes': '有分区无法写入',
   'A node serves no requests': '有节点不处理请求',
   'The metadata of two nodes differs': '两个节点的元数据不一致',
-  'A replica has records that its leader lacks': '有副本含有 leader 缺少的消息',
+  'A replica has records that its leader lacks': '有副本含有 leader 缺少的记录',
   'A replica is damaged': '有副本已损坏',
   'A node reaches no controller': '有节点无法连接控制器',
   'A node does not answer': '有节点没有响应',
@@ -328,7 +328,7 @@ export const zh = {
   '{n} {n|group reads|groups read} this topic: {names}': '有 {n} 个消费组在读取此主题：{names}',
   'The chart begins in a few seconds.': '图表将在几秒后开始显示。',
   'How long after their retention records are kept for a queue that has not finished them.':
-    '保留期结束后，为尚未处理完的队列继续保留消息的时长。',
+    '保留期结束后，为尚未处理完的队列继续保留记录的时长。',
   'Bytes per second': '每秒字节数',
   Copied: '已复制',
   'The browser does not allow copying': '浏览器不允许复制',
