@@ -26,6 +26,8 @@ TIMEOUT_MAX = 300.0
 # The time that a server has to answer, after the wait that the request asks for.
 ANSWER_SECONDS = 35.0
 CONNECT_SECONDS = 5.0
+# If a last attempt has less time than this, its timeout says less than the error before it.
+SHORT_ATTEMPT_SECONDS = 1.0
 # The address may later belong to a new cluster, which would never reach an old metadata version.
 VERSION_SECONDS = 10.0
 
@@ -151,7 +153,9 @@ class Transport:
         wall_end = time.time() + TIMEOUT_MAX + call.wait()
         is_unclear = False
         failures = 0
+        earlier: TidegateError | None = None
         while True:
+            is_short = end - time.monotonic() < SHORT_ATTEMPT_SECONDS
             try:
                 return await self._attempt(call, headers, body, is_stream, end)
             except TidegateError as error:
@@ -159,6 +163,10 @@ class Transport:
                     return None
                 is_unclear |= error.may_have_effect
                 error.may_have_effect = is_unclear
+                if earlier and is_short and error.code == "timeout":
+                    earlier.may_have_effect = is_unclear
+                    raise earlier from error
+                earlier = error
 
                 asked = error.problem.get("retry_after_ms", 0) / 1000 if error.code == "quota-exceeded" else 0
                 pause = max(backoff(failures), asked)

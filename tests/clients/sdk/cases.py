@@ -285,6 +285,15 @@ with tidegate.Tidegate({URL!r}) as tg:
             child.wait(15)
         self.assertEqual(self.tg.api.get_group(self.name)["members"], [])
 
+    def test_a_short_last_attempt_hides_no_error(self):
+        """The server closes the first connection, and does not take the second one."""
+        with socket.create_server(("127.0.0.1", 0)) as server:
+            threading.Thread(target=lambda: server.accept()[0].close(), daemon=True).start()
+            with Tidegate(f"127.0.0.1:{server.getsockname()[1]}", timeout=1) as tg:
+                with self.assertRaises(TidegateError) as raised:
+                    tg.api.get_topic(self.name)
+        self.assertEqual(raised.exception.code, "unreachable")
+
 
 signal.signal(signal.SIGINT, signal.default_int_handler)
 unittest.main()

@@ -41,7 +41,7 @@ def wrong_uses(tg, client):
         "invalid-filter": lambda: tg.consume(NAME, group=f"{NAME}-invalid", filter="value >"),
         "missing-queue": lambda: tg.work("missing", print),
         "wrong-token": lambda: client(SERVERS, token="tg_wrong").api.get_topic(NAME),
-        "no-server": lambda: client("127.0.0.1:9", timeout=0.3).api.get_topic(NAME),
+        "no-server": lambda: client("127.0.0.1:9", timeout=1).api.get_topic(NAME),
     }
 
 

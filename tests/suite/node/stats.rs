@@ -28,6 +28,8 @@ fn numbers_follow_the_traffic() {
             "{target}"
         );
     };
+    // The first sample ends at a round time of the clock, so it is shorter than the later ones.
+    wait_for("/v1/stats/topics/t", &|history| history["samples"][0].is_object());
     site.fill(0, 100);
     commit("fast", 10);
     commit("slow", 0);
