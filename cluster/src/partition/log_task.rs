@@ -1,6 +1,7 @@
 //! The task that owns a partition's log. It gives the log to a disk thread for one job at a time: a write, or a job of
 //! [`Partition::with_log`](super::Partition::with_log). While a small write is synced, the next appends gather. After a
-//! large one they are written during the sync, unless the partition has other replicas.
+//! large one they are written during the sync, unless the partition has other replicas. Those copy the records during
+//! the sync. A crash can then leave a follower with records that its leader has lost, and that were not acknowledged.
 //!
 //! | an append is answered | on the disk by then |
 //! |---|---|
@@ -16,6 +17,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use futures_util::future::OptionFuture;
 use tidegate_storage::{LogConfig, LogReader, PartitionLog};
 use tidegate_types::topic_config::Durability;
 use tidegate_types::{Moment, NodeId, Offset, TopicConfig, TopicId, TopicPartition};
@@ -47,6 +49,8 @@ pub(super) struct LogTask {
     reader: LogReader,
     /// Notified when a sync has ended that has run beside the log.
     synced: Arc<Notify>,
+    /// Gets the log's end between the running job's write and its sync, if followers wait for that.
+    written: Option<oneshot::Receiver<Offset>>,
     jobs: VecDeque<LogJob>,
     leader: Leader,
     hand_over: HandOver,
@@ -86,6 +90,7 @@ impl LogTask {
             reader: log.reader(),
             log: LogSlot::Idle(Box::new(log)),
             synced: Arc::default(),
+            written: None,
             jobs: VecDeque::new(),
             leader,
             hand_over: HandOver::default(),
@@ -118,9 +123,11 @@ impl LogTask {
                 LogSlot::Lost => None,
             };
             let is_unsynced = matches!(&self.log, LogSlot::Idle(log) if log.synced_end() < log.log_end());
+            let is_writing = self.written.is_some();
             tokio::select! {
                 biased;
                 done = self.log.returned(), if is_busy => self.finish_job(done),
+                end = OptionFuture::from(self.written.as_mut()), if is_writing => self.offer(end.and_then(Result::ok)),
                 () = self.synced.notified(), if is_unsynced => {
                     let done = self.log.take_synced();
                     self.finish_job(done);
@@ -247,10 +254,26 @@ impl LogTask {
         let counts = self.context.counts.clone();
         // Also after a failed write, because the records before it may need the sync.
         let sync = sync.then(|| write.mode(&log, may_overlap.then_some(&self.synced)));
+        let is_awaited = config.durability == Durability::Fsync && !self.is_sole_replica();
+        let (sender, written) = is_awaited.then(oneshot::channel).unzip();
+        self.written = written;
         LogSlot::submit(&self.context.disk, log, sync, move |log| {
             let result = write.run(log, &counts);
+            if let Some(sender) = sender.filter(|_| result.is_ok()) {
+                // The task may have ended with its runtime.
+                let _ = sender.send(log.log_end());
+            }
             Done::Written(write, result)
         })
+    }
+
+    /// Lets the followers copy the records up to `end`. The high watermark still waits for this log's sync.
+    fn offer(&mut self, end: Option<Offset>) {
+        self.written = None;
+        if let Some(end) = end {
+            self.leader.note_written(end);
+            self.update_offsets();
+        }
     }
 
     fn take_role(&mut self, now: Instant) {
@@ -272,6 +295,7 @@ impl LogTask {
 
     /// Takes the log back, and answers the appends and jobs that are done.
     fn finish_job(&mut self, done: Option<Returned>) {
+        self.written = None;
         let Some(Returned { mut log, done, synced }) = done else {
             // The disk thread panicked. What it has written is not known.
             self.log = LogSlot::Lost;

@@ -354,6 +354,11 @@ impl Leader {
         self.high_watermark.advance(log.log_end(), log.synced_end());
     }
 
+    /// Takes the end of a write whose sync has not finished.
+    pub(super) fn note_written(&mut self, log_end: Offset) {
+        self.high_watermark.advance(log_end, self.offsets().synced_end);
+    }
+
     /// Acknowledges the appends below the high watermark.
     pub(super) fn release(&mut self) {
         self.pending.release(self.high_watermark.get(), || self.keys.held_ms());

@@ -167,7 +167,9 @@ impl Cluster {
         let partition = self.partition(node, FIRST);
         let end = self.partition(node, FIRST).offsets().log_end;
         let pending = send_to(&self.brokers[node], &partition, value, None, acks).unwrap();
-        self.until(node, "the leader has written", |now| now.log_end > end).await;
+        let syncs = self.topic.config.durability == tidegate_types::topic_config::Durability::Fsync;
+        self.until(node, "the leader has written", |now| (if syncs { now.synced_end } else { now.log_end }) > end)
+            .await;
         pending
     }
 

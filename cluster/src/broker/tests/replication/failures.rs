@@ -212,10 +212,39 @@ async fn a_leader_that_stands_still_resigns() {
     let written = cluster.write(A, "m2").await;
     let pause = start.elapsed();
     cluster.disks[A].set_plan(FaultPlan::default());
-    assert_eq!((written, cluster.converged().await), (Ok(1), vec!["m1".to_owned(), "m2".to_owned()]));
+    assert_eq!((written, cluster.converged().await), (Ok(2), ["m1", "stalled", "m2"].map(str::to_owned).into()));
     assert!(pause < crate::partition::HAND_OVER_MAX, "the followers have waited for a hand-over: {pause:?}");
     assert!(cluster.brokers[A].health().is_healthy());
     cluster.stop().await;
+}
+
+/// The followers copy and sync a record while the leader syncs it. Nobody gets it or its acknowledgement before the
+/// leader's sync. If the leader loses it in a power cut, all logs still end the same.
+#[tokio::test(flavor = "multi_thread")]
+async fn followers_copy_during_the_leaders_sync() {
+    for loses_power in [false, true] {
+        let mut cluster = Cluster::start(3, &[]).await;
+        assert_eq!(cluster.write(A, "m1").await, Ok(0));
+        cluster.disks[A].set_plan(FaultPlan { sync_delay: Duration::MAX, ..FaultPlan::default() });
+        let sent = cluster.submit(A, "m2", ProduceOptions::default());
+        let are_copied =
+            |now: &crate::partition::PartitionOffsets| now.followers.is_some_and(|all| all.slowest_end.get() == 2);
+        let offsets = cluster.until(A, "the followers have reported their syncs", are_copied).await;
+        assert_eq!((offsets.synced_end.get(), offsets.high_watermark.get()), (1, 1));
+        assert_eq!(cluster.fetch(B, 0).await.unwrap(), ["m1"]);
+
+        if loses_power {
+            cluster.crash(A).await;
+            assert!(offset_of(sent).await.is_err());
+            cluster.restart(A).await;
+        } else {
+            cluster.disks[A].set_plan(FaultPlan::default());
+            assert_eq!(offset_of(sent).await, Ok(1));
+        }
+        assert_eq!(cluster.converged().await, ["m1", "m2"]);
+        assert_eq!(cluster.write(A, "m3").await, Ok(2));
+        cluster.stop().await;
+    }
 }
 
 /// A follower whose disk has stalled is elected before it has left the in-sync replicas. It gives the partition back.
