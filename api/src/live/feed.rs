@@ -14,7 +14,7 @@ use super::chunk::{Credit, Format};
 use super::frames;
 use super::job::Job;
 use super::member::{Member, MemberEvent};
-use super::reader::{Event, ReadOptions, Reader};
+use super::reader::{Event, ReadOptions, Reader, Round};
 use super::schemas::{AckedFrame, AssignFrame, CaughtUpFrame, GapFrame};
 use super::start::{LiveStart, LogStart, RestoreGaps};
 use crate::error::ApiError;
@@ -220,7 +220,12 @@ impl Feed {
     }
 
     /// The next frame, within `credit`. An error ends the subscription.
-    pub(crate) fn poll_frame(&mut self, context: &mut Context<'_>, credit: Credit) -> Poll<Result<Frame, ApiError>> {
+    pub(crate) fn poll_frame(
+        &mut self,
+        context: &mut Context<'_>,
+        credit: Credit,
+        round: &mut Round,
+    ) -> Poll<Result<Frame, ApiError>> {
         if let Some(gap) = self.restore_gaps.unsent.pop_front() {
             return Poll::Ready(Ok(self.frame(Event::Gap(gap), credit)));
         }
@@ -239,7 +244,7 @@ impl Feed {
             }
         }
         let allowed = Credit { records: credit.records.min(self.framing.max_records), ..credit };
-        match (ready!(self.reader.poll_next(context, allowed, self.room)), self.member()) {
+        match (ready!(self.reader.poll_next(context, allowed, self.room, round)), self.member()) {
             (Err(error), Some(member)) if error.code() == ErrorCode::TopicNotFound => {
                 member.is_stale = true;
                 Poll::Pending

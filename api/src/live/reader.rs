@@ -1,6 +1,7 @@
 //! Reads partitions in turn. A reader has a position in each partition and holds no records.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -57,6 +58,19 @@ pub(super) struct Delivery {
     pub(super) last_stable: Offset,
     /// What a filter has seen since the last frame.
     pub(super) tally: Option<Tally>,
+}
+
+/// Frames that are made without a pause, and written together. They share one look at the log, as the records of one
+/// frame do.
+#[derive(Default)]
+pub(crate) struct Round(Option<CheckedChunk>);
+
+/// A chunk whose `offsets` have no gap before them, and can be read.
+struct CheckedChunk {
+    source: Arc<Source>,
+    chunk: Arc<Chunk>,
+    offsets: Range<Offset>,
+    last_stable: Offset,
 }
 
 /// A run, and the chunk that has its records.
@@ -156,7 +170,16 @@ impl Reader {
         context: &mut Context<'_>,
         credit: Credit,
         room: u64,
+        Round(checked): &mut Round,
     ) -> Poll<Result<Event, ApiError>> {
+        if let Some(index) = self.queue.front().copied().filter(|_| credit.records > 0)
+            && let Some(known) = checked.as_ref().filter(|known| self.goes_on_in(index, known))
+        {
+            let event = self.take(index, Arc::clone(&known.chunk), credit, room, known.last_stable);
+            return Self::or_yield(event, context);
+        }
+
+        *checked = None;
         loop {
             let chunk = ready!(self.poll_job(context))?;
             if chunk.is_none()
@@ -194,18 +217,34 @@ impl Reader {
             if self.parts[index].next >= readable.end {
                 self.end_turn(readable.end);
             } else if let Some(chunk) = chunk.or_else(|| self.source_of(index).cached(self.parts[index].next)) {
-                let event = self.take(index, chunk, credit, room, readable.end);
-                if event.is_none() {
-                    // A filter that finds nothing must not keep the thread.
-                    context.waker().wake_by_ref();
-                }
-                return event.map_or(Poll::Pending, |event| Poll::Ready(Ok(event)));
+                let PartitionReader { source, next, .. } = &self.parts[index];
+                *checked = self.snapshot.is_none().then(|| CheckedChunk {
+                    source: Arc::clone(source),
+                    offsets: *next..chunk.next.min(readable.end),
+                    chunk: Arc::clone(&chunk),
+                    last_stable: readable.end,
+                });
+                return Self::or_yield(self.take(index, chunk, credit, room, readable.end), context);
             } else if self.snapshot.is_none() && self.log(index).is_offline() {
                 self.skip_turn();
             } else {
                 self.load(index);
             }
         }
+    }
+
+    /// Whether the next frame of a partition begins in `checked`. A partition that catches up may owe its event first.
+    fn goes_on_in(&self, part: usize, checked: &CheckedChunk) -> bool {
+        let PartitionReader { source, next, .. } = &self.parts[part];
+        self.behind.is_none() && Arc::ptr_eq(source, &checked.source) && checked.offsets.contains(next)
+    }
+
+    /// A filter that finds nothing must not keep the thread.
+    fn or_yield(event: Option<Event>, context: &Context<'_>) -> Poll<Result<Event, ApiError>> {
+        if event.is_none() {
+            context.waker().wake_by_ref();
+        }
+        event.map_or(Poll::Pending, |event| Poll::Ready(Ok(event)))
     }
 
     /// Begins to load the next records of a partition. If it loses its leader meanwhile, the others do not wait for it.

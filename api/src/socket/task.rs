@@ -31,6 +31,7 @@ use crate::error::ApiError;
 use crate::live::cache::{LiveCache, admit_message};
 use crate::live::feed::{Effect, Feed};
 use crate::live::frames;
+use crate::live::reader::Round;
 use crate::live::schemas::{
     AckedFrame, CreditNeededFrame, ErrorFrame, LiveLimits, OkFrame, PingFrame, PongFrame, ReadyFrame, ReconnectFrame,
     TokenExpiringFrame,
@@ -39,8 +40,7 @@ use crate::state::ApiState;
 
 const HELLO_TIME: Duration = Duration::from_secs(5);
 const PING_MS: u64 = 20_000;
-/// A round ends when so many bytes are queued, or after so many messages of the client.
-const ROUND_BYTES: usize = 64 << 10;
+/// A round ends after so many messages of the client, or when the wire has no room.
 const ROUND_MESSAGES: usize = 64;
 
 struct Task {
@@ -122,14 +122,14 @@ impl Task {
                 messages += 1;
                 Box::pin(self.receive(received)).await?;
             }
-            let is_busy = self.wire.queued_bytes >= ROUND_BYTES || messages >= ROUND_MESSAGES;
+            let is_busy = !self.wire.has_room() || messages >= ROUND_MESSAGES;
             let caller = self.settings.state.gateway_of_admitted().unwrap_or(&self.gateway);
-            self.sending = admit_message(caller, self.wire.queued_bytes, Version::HTTP_11).ok();
+            self.sending = admit_message(caller, self.wire.queued_bytes(), Version::HTTP_11).ok();
             if self.sending.is_none() {
                 self.wire.discard();
                 return Err(SocketEnd::OVERLOADED);
             }
-            self.access.sent(self.wire.queued_bytes);
+            self.access.sent(self.wire.queued_bytes());
             self.wire.flush().await?;
             self.sending = None;
             if is_busy {
@@ -141,7 +141,7 @@ impl Task {
     /// The next message of the client, or `None` when the round has something to write.
     fn poll_round(&mut self, context: &mut Context<'_>, messages: usize) -> Poll<Result<Option<Received>, SocketEnd>> {
         self.poll_access(context)?;
-        let has_room = messages < ROUND_MESSAGES && self.wire.queued_bytes < ROUND_BYTES;
+        let has_room = messages < ROUND_MESSAGES && self.wire.has_room();
         if has_room && let Poll::Ready(received) = self.wire.poll_receive(context) {
             return Poll::Ready(received.map(Some));
         }
@@ -154,30 +154,30 @@ impl Task {
             let at = self.next_ping();
             self.timer.as_mut().reset(at);
         }
-        while self.wire.queued_bytes < ROUND_BYTES
+        while self.wire.has_room()
             && let Poll::Ready(Some(produced)) = self.producing.poll_next_unpin(context)
         {
             self.answer_produce(produced);
         }
-        while self.wire.queued_bytes < ROUND_BYTES
+        while self.wire.has_room()
             && let Poll::Ready(Some(answered)) = self.turns.poll_next(context, &self.settings, &mut self.protocol)
         {
             self.answer_transaction(answered);
         }
-        while self.wire.queued_bytes < ROUND_BYTES
+        while self.wire.has_room()
             && let Poll::Ready(Some(settled)) = self.settling.poll_next_unpin(context)
         {
             self.answer_worker(settled);
         }
         if self.access.may_send(context) {
-            while self.wire.queued_bytes < ROUND_BYTES
+            while self.wire.has_room()
                 && let Poll::Ready(Some(worked)) = self.working.poll_next_unpin(context)
             {
                 self.answer_worker(worked);
             }
             self.poll_feeds(context)?;
         }
-        if messages > 0 || self.wire.queued_bytes > 0 { Poll::Ready(Ok(None)) } else { Poll::Pending }
+        if messages > 0 || self.wire.queued_bytes() > 0 { Poll::Ready(Ok(None)) } else { Poll::Pending }
     }
 
     /// Ends the socket with its credential, and each subscription with its right.
@@ -209,9 +209,7 @@ impl Task {
     /// Queues frames of the subscriptions in turn, until the round is full or none has one.
     fn poll_feeds(&mut self, context: &mut Context<'_>) -> Result<(), SocketEnd> {
         for _ in 0..self.protocol.subscriptions.len() {
-            let Some(mut subscription) =
-                self.protocol.subscriptions.pop_front_if(|_| self.wire.queued_bytes < ROUND_BYTES)
-            else {
+            let Some(mut subscription) = self.protocol.subscriptions.pop_front_if(|_| self.wire.has_room()) else {
                 break;
             };
             match self.poll_feed(context, &mut subscription) {
@@ -227,8 +225,9 @@ impl Task {
         context: &mut Context<'_>,
         SocketSubscription { number, flow, feed }: &mut SocketSubscription<Box<Feed>>,
     ) -> Result<(), ApiError> {
-        while self.wire.queued_bytes < ROUND_BYTES
-            && let Poll::Ready(frame) = feed.poll_frame(context, flow.allowed())?
+        let mut round = Round::default();
+        while self.wire.has_room()
+            && let Poll::Ready(frame) = feed.poll_frame(context, flow.allowed(), &mut round)?
         {
             match frame.effect {
                 Effect::Starved(bytes) => {
@@ -242,7 +241,7 @@ impl Task {
                 // After a gap or another assignment, another record is next.
                 Effect::None | Effect::CaughtUp => _ = flow.wait_for(0),
             }
-            self.wire.queue(frame.bytes, self.settings.is_binary);
+            self.wire.queue(&frame.bytes, self.settings.is_binary);
         }
         Ok(())
     }
@@ -454,7 +453,7 @@ impl Task {
     fn answer_worker(&mut self, Worked { id, result }: Worked) {
         self.protocol.in_flight.remove(&id);
         match result {
-            Ok(messages) => messages.into_iter().for_each(|message| self.wire.queue(message, self.settings.is_binary)),
+            Ok(messages) => messages.iter().for_each(|message| self.wire.queue(message, self.settings.is_binary)),
             Err(error) => self.send_error(Some(id), None, &error),
         }
     }
@@ -511,7 +510,7 @@ impl Task {
     }
 
     fn send(&mut self, frame: &impl Serialize) {
-        self.wire.queue(frames::encode(frame, self.settings.is_binary), self.settings.is_binary);
+        self.wire.queue(&frames::encode(frame, self.settings.is_binary), self.settings.is_binary);
     }
 
     fn confirm(&mut self, id: Option<u64>, sub: u32) {

@@ -2,13 +2,16 @@
 //!
 //! tungstenite runs on a [`Meter`], which sees the bytes of unfinished messages and whether a write makes progress.
 //! axum's extractor hides the connection, so it is not used.
+//!
+//! The messages of a round go to the connection from a buffer that lives only for that round. tungstenite's own buffer
+//! would stay with each socket, and is not in the processor's cache when the next round comes.
 
 use std::io::{self, Cursor};
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use futures_util::{SinkExt as _, StreamExt as _};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
@@ -18,8 +21,8 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::time::{Sleep, sleep, timeout};
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::error::ProtocolError;
-use tokio_tungstenite::tungstenite::protocol::frame::coding::{Data, OpCode};
-use tokio_tungstenite::tungstenite::protocol::frame::{Frame, FrameHeader};
+use tokio_tungstenite::tungstenite::protocol::frame::FrameHeader;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::{Control, Data, OpCode};
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error, Message};
 
@@ -30,6 +33,8 @@ const RECEIVED_BYTES_MAX: usize = 4 << 20;
 const UNKNOWN_BYTES_MAX: usize = 64 << 10;
 /// Each socket has a buffer of this size, and clears it for each read.
 const READ_BUFFER_BYTES: usize = 4 << 10;
+/// A round ends when so many bytes are queued.
+const ROUND_BYTES: usize = 64 << 10;
 /// tungstenite's buffers never shrink. If they have held more than this, they count in the node's memory until they are
 /// replaced.
 const KEPT_BYTES_MAX: usize = 96 << 10;
@@ -72,7 +77,7 @@ struct Meter {
     io: Option<TokioIo<Upgraded>>,
     written: u64,
     arrival: FrameTracker,
-    /// The size of the largest message that was read and of the largest write.
+    /// The size of the largest message that was read.
     peak: usize,
     memory: Admission,
     permit: Option<Permit>,
@@ -149,9 +154,8 @@ impl Meter {
 pub(crate) struct Wire {
     socket: WebSocketStream<Meter>,
     gateway: Gateway,
-    queued: Vec<Message>,
-    /// The size of the messages that wait for a flush.
-    pub(super) queued_bytes: usize,
+    /// The frames that wait for a flush, and how far they are written.
+    queued: Cursor<Vec<u8>>,
     pub(super) received_bytes_max: usize,
     /// The time that a message may take to arrive, and its timer.
     message_time: Duration,
@@ -163,10 +167,8 @@ pub(crate) struct Wire {
 impl Wire {
     pub(crate) async fn new(connection: Upgraded, gateway: Gateway, limits: &Limits) -> Self {
         let received_bytes_max = RECEIVED_BYTES_MAX.min(limits.body_bytes);
-        let config = WebSocketConfig::default().read_buffer_size(READ_BUFFER_BYTES);
-        // Only a flush writes, so that all queued messages share a system call.
-        let config = config
-            .write_buffer_size(usize::MAX - 1)
+        let config = WebSocketConfig::default()
+            .read_buffer_size(READ_BUFFER_BYTES)
             .max_message_size(Some(received_bytes_max))
             .max_frame_size(Some(received_bytes_max));
         let meter = Meter::new(Some(TokioIo::new(connection)), gateway.in_flight().clone());
@@ -175,8 +177,7 @@ impl Wire {
         Self {
             socket,
             gateway,
-            queued: Vec::new(),
-            queued_bytes: 0,
+            queued: Cursor::default(),
             received_bytes_max,
             message_time,
             arriving: None,
@@ -221,34 +222,50 @@ impl Wire {
         received
     }
 
+    /// The size of the frames that wait for a flush.
+    pub(super) fn queued_bytes(&self) -> usize {
+        self.queued.remaining()
+    }
+
+    /// Whether the round can take another message.
+    pub(super) fn has_room(&self) -> bool {
+        self.queued_bytes() < ROUND_BYTES
+    }
+
     /// Queues a message. A text must be UTF-8; it is not checked again.
-    pub(super) fn queue(&mut self, bytes: impl Into<Bytes>, is_binary: bool) {
-        let frame = Frame::message(bytes, OpCode::Data(if is_binary { Data::Binary } else { Data::Text }), true);
-        self.queued_bytes += frame.len();
-        self.queued.push(Message::Frame(frame));
+    pub(super) fn queue(&mut self, payload: &[u8], is_binary: bool) {
+        self.queue_frame(OpCode::Data(if is_binary { Data::Binary } else { Data::Text }), payload);
     }
 
     pub(super) fn queue_ping(&mut self) {
-        self.queued.push(Message::Ping(Bytes::new()));
+        self.queue_frame(OpCode::Control(Control::Ping), &[]);
+    }
+
+    fn queue_frame(&mut self, opcode: OpCode, payload: &[u8]) {
+        let header = FrameHeader { opcode, ..FrameHeader::default() };
+        let length = payload.len() as u64;
+        let bytes = header.len(length) + payload.len();
+        let out = self.queued.get_mut();
+        if out.capacity() - out.len() < bytes {
+            // Many rounds have one frame. The others grow in large steps, because growing copies them.
+            out.reserve_exact(bytes + if out.is_empty() { 0 } else { ROUND_BYTES });
+        }
+
+        let _ = header.format(length, out); // A vector takes all bytes.
+        out.extend_from_slice(payload);
     }
 
     /// Drops the queued messages. The socket has to close afterwards.
     pub(super) fn discard(&mut self) {
-        self.queued.clear();
+        self.queued = Cursor::default();
     }
 
     /// Writes the queued messages. Nothing is read meanwhile, so the answers to a client that does not read cannot pile
     /// up.
     pub(super) async fn flush(&mut self) -> Result<(), SocketEnd> {
-        let meter = self.socket.get_mut();
-        let bytes = std::mem::take(&mut self.queued_bytes);
-        meter.peak = meter.peak.max(bytes);
-        for message in self.queued.drain(..) {
-            self.socket.feed(message).await.map_err(|_| SocketEnd::ByClient)?;
-        }
         loop {
             let written = self.socket.get_ref().written;
-            match unless_stopping(&self.gateway, timeout(STALL, self.socket.flush()))
+            match unless_stopping(&self.gateway, timeout(STALL, write(&mut self.socket, &mut self.queued)))
                 .await
                 .ok_or(SocketEnd::DRAINING)?
             {
@@ -257,6 +274,8 @@ impl Wire {
                 Err(_) => {}
             }
         }
+        self.queued = Cursor::default();
+
         let config = *self.socket.get_config();
         let meter = self.socket.get_mut();
         if meter.peak > KEPT_BYTES_MAX && self.is_drained {
@@ -269,16 +288,12 @@ impl Wire {
     /// Sends what is queued and the close frame. Then discards what still arrives, because unread bytes would reset the
     /// connection.
     pub(super) async fn close(mut self, end: SocketEnd) {
-        match end {
-            SocketEnd::ByClient => self.queued.clear(),
-            SocketEnd::Close(code, reason) => {
-                self.queued.push(Message::Close(Some(CloseFrame { code: code.into(), reason: reason.as_str().into() })))
-            }
-        }
         let close = async {
             // Errors mean that the client is gone.
-            for message in self.queued {
-                let _ = self.socket.feed(message).await;
+            if let SocketEnd::Close(code, reason) = end {
+                let frame = CloseFrame { code: code.into(), reason: reason.as_str().into() };
+                write(&mut self.socket, &mut self.queued).await.ok()?;
+                let _ = self.socket.feed(Message::Close(Some(frame))).await;
             }
             let _ = self.socket.flush().await;
             let connection = self.socket.into_inner().io;
@@ -292,7 +307,7 @@ impl Wire {
     pub(crate) async fn echo(mut self) {
         let end = loop {
             match std::future::poll_fn(|context| self.poll_receive(context)).await {
-                Ok(Received::Data { bytes, is_binary }) => self.queue(bytes, is_binary),
+                Ok(Received::Data { bytes, is_binary }) => self.queue(&bytes, is_binary),
                 Ok(Received::Control) => {}
                 Err(end) => break end,
             }
@@ -302,6 +317,14 @@ impl Wire {
         };
         self.close(end).await;
     }
+}
+
+/// Writes the frames that tungstenite has made, and then the queued ones. A cancelled call can be repeated. Nothing may
+/// be read before that, because tungstenite could write a pong into a frame.
+async fn write(socket: &mut WebSocketStream<Meter>, queued: &mut Cursor<Vec<u8>>) -> Result<(), Error> {
+    socket.flush().await?;
+    socket.get_mut().write_all_buf(queued).await?;
+    Ok(socket.get_mut().flush().await?)
 }
 
 /// `None` if `work` delays the node's stop for too long.

@@ -173,3 +173,20 @@ fn a_shortened_log_is_reported() {
     let read = offsets(&expect(&mut socket, "records"));
     assert_eq!(json!([gap["from"], gap["to"], gap["reason"], read]), json!([4, 2, "truncation", [2, 3, 4]]));
 }
+
+/// A reader that has caught up gets many small frames at once. They keep its credit, and each has its own cursor.
+#[test]
+fn frames_of_one_round_have_their_own_cursors() {
+    let site = Site::new(2);
+    let mut socket = site.subscribe(&json!({"max_records": 1, "credit": {"records": 250, "bytes": 1 << 20}}));
+    expect(&mut socket, "caught_up");
+    site.fill(1, 300);
+
+    let frames = Vec::from_iter((0..250).map(|_| expect(&mut socket, "records")));
+    assert_quiet(&mut socket);
+    assert_eq!(Vec::from_iter(frames.iter().map(offsets)), Vec::from_iter((0..250).map(|offset| vec![offset])));
+    for last in [0, 1, 100, 249] {
+        let mut resumed = site.subscribe(&json!({"from": {"cursor": frames[last]["cursor"]}, "max_records": 1}));
+        assert_eq!(offsets(&expect(&mut resumed, "records")), [last as u64 + 1]);
+    }
+}

@@ -30,7 +30,7 @@ use crate::live::cache::{LiveCache, admit_message};
 use crate::live::chunk::{Credit, Format};
 use crate::live::feed::{Effect, Feed, Framing, MESSAGE_BYTES_MAX, MESSAGE_BYTES_MIN};
 use crate::live::frames;
-use crate::live::reader::ReadOptions;
+use crate::live::reader::{ReadOptions, Round};
 use crate::live::schemas::{OkFrame, PingFrame, ReconnectFrame};
 use crate::live::start::{LiveStart, Place};
 use crate::records::write_json::{ValueFormat, ValueShape};
@@ -255,7 +255,7 @@ impl StreamBody {
             if rights.is_due(gateway, context) {
                 feed.check_rights()?;
             }
-            feed.poll_frame(context, UNLIMITED)
+            feed.poll_frame(context, UNLIMITED, &mut Round::default())
         });
         let frame = tokio::select! {
             biased;
