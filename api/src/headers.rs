@@ -8,6 +8,8 @@ pub(crate) const PROBLEM_JSON: &str = "application/problem+json";
 pub(crate) const EVENT_STREAM: &str = "text/event-stream";
 /// The media type of stored batches.
 pub(crate) const BATCHES: &str = "application/vnd.tidegate.batches";
+/// The media type of a poll's answer with stored batches.
+pub(crate) const POLLED_BATCHES: &str = "application/vnd.tidegate.polled-batches";
 
 /// The request's id, in requests and responses.
 pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("request-id");

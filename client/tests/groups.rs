@@ -10,7 +10,8 @@ use std::time::Duration;
 use fake::{Fake, Says, problem};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use tidegate_client::{Error, GroupConsumer, GroupOffset};
+use tidegate_client::{Error, GroupConsumer, GroupOffset, NewRecord};
+use tidegate_types::Codec;
 
 /// A server with a group, whose member has partition 0 of `t`.
 struct Group {
@@ -137,4 +138,59 @@ async fn members_leave() {
     );
     group.member().await.leave_without_commit().await.unwrap();
     assert!(group.last_line().starts_with("delete ") && !group.last_line().contains("cursor"), "{}", group.last_line());
+}
+
+/// An answer with `batches` for partition 0 of `t`, which goes on at `next_offset`.
+fn polled_batches(batches: &[u8], stated_bytes: usize, next_offset: u64) -> Says {
+    let entry =
+        json!({"topic": "t", "partition": 0, "from_offset": 0, "bytes": stated_bytes, "value_encoding": "unknown"});
+    let assignment = json!([{"topic": "t", "partition": 0, "next_offset": next_offset}]);
+    let object = json!({"batches": [entry], "cursor": "later", "assignment": assignment, "skipped": []}).to_string();
+    let length = u32::try_from(object.len()).unwrap().to_be_bytes();
+    Says::Typed("application/vnd.tidegate.polled-batches", [&length, object.as_bytes(), batches].concat())
+}
+
+/// Batches that are damaged, cut short, beyond their position or too large to unpack move no position. The member
+/// repeats its poll.
+#[tokio::test]
+async fn unusable_batches_are_polled_again() {
+    let encode = |record: NewRecord, codec| tidegate_client::batch::encode(&[record.timestamp(1)], codec).unwrap();
+    let sound = encode(NewRecord::text("v"), Codec::None);
+    let mut damaged = sound.to_vec();
+    *damaged.last_mut().unwrap() ^= 1;
+    let packed = encode(NewRecord::bytes(vec![0; 1_000_000]), Codec::Zstd);
+    let large = (0..9_u64).flat_map(|offset| [&offset.to_be_bytes(), &packed[8..]].concat()).collect::<Vec<_>>();
+
+    let bytes = sound.len();
+    for (answer, polls) in [
+        (polled_batches(&sound, bytes, 1), 1),
+        (polled_batches(&large[..packed.len() * 8], packed.len() * 8, 8), 1),
+        (polled_batches(&damaged, bytes, 1), 2),
+        (polled_batches(&sound[..bytes - 1], bytes - 1, 1), 2),
+        (polled_batches(&sound, bytes + 1, 1), 2),
+        (polled_batches(&sound, 0, 1), 2),
+        (polled_batches(&sound, bytes, 0), 2),
+        (polled_batches(&large, large.len(), 9), 2),
+    ] {
+        let group = Group::start().await;
+        let mut member = group.member().await;
+        let requests = group.poll(&mut member, answer).await;
+        let cursors = requests.iter().filter(|(line, _)| line.contains("/poll ")).map(|(_, body)| &body["cursor"]);
+        assert_eq!(Vec::from_iter(cursors), vec!["c"; polls]);
+    }
+}
+
+/// A member reads batches again some time after it could not use any.
+#[tokio::test]
+async fn batches_get_another_chance() {
+    let sound = tidegate_client::batch::encode(&[NewRecord::text("v").timestamp(1)], Codec::None).unwrap();
+    let group = Group::start().await;
+    let mut member = group.member().await;
+    group.poll(&mut member, polled_batches(&sound, 0, 1)).await;
+    for _ in 0..100 {
+        member.poll(Duration::ZERO).await.unwrap();
+    }
+
+    group.poll(&mut member, polled_batches(&sound, sound.len(), 1)).await;
+    assert_eq!(member.positions()[0].next_offset, 1);
 }

@@ -169,31 +169,45 @@ impl HttpServer {
     }
 
     async fn try_serve(&self, stream: TcpStream, mut guard: ConnectionGuard) -> Result<(), BoxError> {
+        // The boxes keep the task small, which lives as long as the connection.
         let begun = tokio::select! {
-            begun = tokio::time::timeout(self.head_timeout, self.begin(stream)) => begun??,
+            begun = Box::pin(tokio::time::timeout(self.head_timeout, self.begin(stream))) => begun??,
             _ = guard.shutdown() => return Ok(()), // There is no request yet.
         };
         let Some((stream, prefix)) = begun else { return Ok(()) };
         let client = Arc::new(Client::of(&stream)?);
         let activity = Arc::new(Activity::new(self.idle_timeout));
+        let connection = self.connect(stream, prefix, client, &activity, &guard);
+        drive(connection, &activity, guard).await
+    }
+
+    /// The connection in the protocol that its first bytes show.
+    fn connect(
+        &self,
+        stream: Stream,
+        prefix: Bytes,
+        client: Arc<Client>,
+        activity: &Arc<Activity>,
+        guard: &ConnectionGuard,
+    ) -> Pin<Box<dyn Connection>> {
         let is_http2 = prefix.starts_with(H2_PREFACE_START);
         let head_timeout = (!is_http2).then_some(self.head_timeout);
-        let mut socket = Socket::new(stream, prefix, guard.clone(), Arc::clone(&activity), head_timeout);
+        let mut socket = Socket::new(stream, prefix, guard.clone(), Arc::clone(activity), head_timeout);
         let app = self.app.clone();
         let shortcut = Arc::clone(&self.shortcut);
         let service = HttpService {
             app,
             shortcut,
             client,
-            activity: Arc::clone(&activity),
+            activity: Arc::clone(activity),
             guard: guard.clone(),
             sendfile_queue: None,
         };
         if is_http2 {
-            drive(self.http2.serve_connection(socket, service), &activity, guard).await
+            Box::pin(self.http2.serve_connection(socket, service))
         } else {
             let service = HttpService { sendfile_queue: socket.enable_sendfile(sendfile_bytes), ..service };
-            drive(self.http1.serve_connection(socket, service).with_upgrades(), &activity, guard).await
+            Box::pin(self.http1.serve_connection(socket, service).with_upgrades())
         }
     }
 }
@@ -225,7 +239,7 @@ async fn first_bytes(stream: &mut Stream) -> io::Result<Bytes> {
 }
 
 /// A connection that can finish its requests and then close.
-trait Connection: Future<Output = Result<(), hyper::Error>> {
+trait Connection: Future<Output = Result<(), hyper::Error>> + Send {
     fn finish(self: Pin<&mut Self>);
 }
 
@@ -242,8 +256,11 @@ impl Connection for http2::Connection<Socket, HttpService, TokioExecutor> {
 }
 
 /// Serves a connection until it ends, is upgraded, is idle for too long, or is cut off by a shutdown.
-async fn drive(connection: impl Connection, activity: &Activity, mut guard: ConnectionGuard) -> Result<(), BoxError> {
-    let mut connection = pin!(connection);
+async fn drive(
+    mut connection: Pin<Box<dyn Connection>>,
+    activity: &Activity,
+    mut guard: ConnectionGuard,
+) -> Result<(), BoxError> {
     let mut idle = pin!(activity.idle());
     loop {
         let interruption = async {

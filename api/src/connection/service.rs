@@ -13,7 +13,7 @@ use std::task::{Context, Poll, ready};
 use axum::Router;
 use axum::body::Body;
 use axum::http::header::UPGRADE;
-use axum::http::{Method, Request, Response, StatusCode, Version};
+use axum::http::{Method, Request, Response, StatusCode, Uri, Version};
 use axum::routing::future::RouteFuture;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, Either};
@@ -57,6 +57,10 @@ impl hyper::service::Service<Request<Incoming>> for HttpService {
             }
             ControlFlow::Continue(request) => request,
         };
+        // The URI is a part of hyper's read buffer, and a long poll would keep that buffer with it.
+        if let Ok(copy) = Uri::try_from(request.uri().to_string()) {
+            *request.uri_mut() = copy;
+        }
         request.extensions_mut().insert(Arc::clone(&self.client));
         if !request.body().is_end_stream() {
             request.extensions_mut().insert(RequestConnection(Arc::clone(&self.activity)));

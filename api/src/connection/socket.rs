@@ -171,6 +171,10 @@ impl Read for Socket {
             buffer.put_slice(&self.prefix[..length]);
             self.prefix.advance(length);
             self.received();
+            // Hyper would double its buffer for a second read of the first head.
+            if buffer.remaining() > 0 {
+                let _: Poll<()> = Pin::new(&mut self.io).poll_read(context, buffer)?;
+            }
             return Poll::Ready(Ok(()));
         }
         match Pin::new(&mut self.io).poll_read(context, buffer) {

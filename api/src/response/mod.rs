@@ -4,4 +4,5 @@ pub(crate) mod counted_body;
 pub(crate) mod event_stream;
 pub(crate) mod json;
 pub(crate) mod page;
+pub(crate) mod polled_batches;
 pub(crate) mod stored_batches;

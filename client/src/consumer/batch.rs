@@ -24,7 +24,7 @@ pub struct ConsumedBatch {
 
 impl ConsumedBatch {
     /// Decompresses and validates a stored batch. Keeps the records within `offsets`; `None` if there are none.
-    pub(super) fn unpack(
+    pub(crate) fn unpack(
         topic: &Arc<str>,
         partition: u32,
         high_watermark: u64,
@@ -59,6 +59,11 @@ impl ConsumedBatch {
     /// Always false: a batch without records is not returned.
     pub const fn is_empty(&self) -> bool {
         self.count == 0
+    }
+
+    /// The size of the decompressed batch.
+    pub(crate) fn unpacked_bytes(&self) -> usize {
+        self.records.unpacked_bytes()
     }
 
     /// The records, borrowed from the batch.

@@ -1,5 +1,6 @@
 //! A member of a consumer group.
 
+mod batches;
 mod config;
 mod heartbeats;
 mod listener;
@@ -12,6 +13,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use reqwest::Method;
+use reqwest::header::CONTENT_TYPE;
 use serde_json::json;
 use tidegate_types::ErrorCode;
 use tokio::time::Instant;
@@ -31,8 +33,10 @@ use crate::fetch::JSON_RECORD_BYTES;
 use crate::transport::backoff::{backoff, deadline};
 use crate::transport::call::{Answer, Call, ResponseLimit};
 
-/// The size of the records of a poll.
+/// The size of the records of a poll, as JSON or as they are stored.
 const POLL_BYTES: usize = 1 << 20;
+/// After batches that are damaged or too large, the server decodes them for so many polls.
+const JSON_POLLS: u32 = 100;
 /// The most records that a server returns with its default limits.
 const RECORDS_MAX: u64 = 10_000;
 /// The same for a server with lower limits.
@@ -82,6 +86,8 @@ pub struct GroupConsumer {
     heartbeats: Option<Heartbeats>,
     /// Whether the server takes `sends_heartbeats`, as far as is known. Those before cluster version 9 refuse it.
     may_announce: bool,
+    /// How many of the next polls ask for JSON in place of stored batches.
+    json_polls: u32,
 }
 
 impl GroupConsumerBuilder {
@@ -106,6 +112,7 @@ impl GroupConsumerBuilder {
             timeouts: None,
             heartbeats: None,
             may_announce: true,
+            json_polls: 0,
         }
     }
 }
@@ -181,10 +188,11 @@ impl GroupConsumer {
                 body["sends_heartbeats"] = true.into();
             }
             let limit = ResponseLimit::Bytes(POLL_BYTES + JSON_RECORD_BYTES);
-            let call = self.call(Method::POST, Some("poll")).json(&body)?.bounded(limit).within(wait + ANSWER_TIME);
+            let mut call = self.call(Method::POST, Some("poll")).json(&body)?.bounded(limit).within(wait + ANSWER_TIME);
+            call.headers.extend((self.json_polls == 0).then(|| ("accept", format!("{}, */*", batches::MEDIA_TYPE))));
             match self.send(&call).await {
                 Ok(answer) => {
-                    let polled: Polled = answer.json()?;
+                    let Some(polled) = self.read(&answer)? else { continue };
                     if !separates_changes || polled.records.is_empty() || !self.is_changed(&polled.assignment) {
                         return Ok(self.accept(polled));
                     }
@@ -210,6 +218,19 @@ impl GroupConsumer {
                 }
             }
         }
+    }
+
+    /// Parses the answer to a poll. `None` if the poll has to be repeated.
+    fn read(&mut self, answer: &Answer) -> Result<Option<Polled>, Error> {
+        let has_batches = answer.headers.get(CONTENT_TYPE).is_some_and(|kind| kind == batches::MEDIA_TYPE);
+        if self.json_polls > 0 || !has_batches {
+            self.json_polls = self.json_polls.saturating_sub(1);
+            return answer.json().map(Some);
+        }
+
+        let polled = batches::read(&answer.body);
+        self.json_polls = if polled.is_some() { 0 } else { JSON_POLLS };
+        Ok(polled)
     }
 
     /// Lets the next poll join again. The member then continues at the committed offsets.

@@ -69,11 +69,23 @@ impl GroupPoll {
 pub(super) struct Polled {
     #[serde(default)]
     pub(super) records: Vec<GroupRecord>,
+    #[serde(default)]
+    pub(super) batches: Vec<PartitionBatches>,
     pub(super) cursor: String,
     pub(super) assignment: Vec<GroupPosition>,
     pub(super) skipped: Vec<GroupGap>,
     session_timeout_ms: Option<NonZeroU32>,
     max_poll_interval_ms: Option<NonZeroU32>,
+}
+
+/// Where the batches of one partition are in the answer.
+#[derive(Deserialize)]
+pub(super) struct PartitionBatches {
+    pub(super) topic: String,
+    pub(super) partition: u32,
+    pub(super) from_offset: u64,
+    pub(super) bytes: usize,
+    pub(super) value_encoding: String,
 }
 
 impl Polled {

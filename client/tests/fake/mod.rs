@@ -24,6 +24,8 @@ pub(crate) enum Says {
     With((&'static str, String), u16, Value),
     /// Stored batches, and the next offset.
     Batches(Vec<u8>, u64),
+    /// A content type and a body.
+    Typed(&'static str, Vec<u8>),
     /// Zeros until the client stops reading, with an optional `Content-Length`.
     Flood(Option<usize>),
     /// No response.
@@ -74,6 +76,10 @@ async fn serve(mut stream: TcpStream, script: Script) {
             Says::Flood(announced) => return flood(&mut stream, announced).await,
             Says::Json(status, answer) => json_answer("x-nothing: more", status, &answer),
             Says::With((name, value), status, answer) => json_answer(&format!("{name}: {value}"), status, &answer),
+            Says::Typed(kind, body) => {
+                let head = format!("HTTP/1.1 200 x\r\ncontent-type: {kind}\r\ncontent-length: {}\r\n\r\n", body.len());
+                [head.into_bytes(), body].concat()
+            }
             Says::Batches(batches, next) => {
                 let places = format!("next-offset: {next}\r\nhigh-watermark: 1000\r\nlog-start-offset: 0");
                 let head = format!("HTTP/1.1 200 x\r\n{places}\r\ncontent-length: {}\r\n\r\n", batches.len());

@@ -178,7 +178,8 @@ impl Subscription {
         }
         loop {
             self.wait(limits.min_bytes.max(1) as u64, deadline).await?;
-            let fetched = self.read(limits).await?;
+            // Boxed, so that a waiting reader does not hold its memory.
+            let fetched = Box::pin(self.read(limits)).await?;
             // A trim may have overtaken the read: its cursor is then unchecked.
             if !fetched.is_empty() || self.unchecked.first().is_none() {
                 return Ok(fetched);
@@ -264,8 +265,8 @@ impl Subscription {
             // A repair has shortened the log. A reader that began at the end continues at the new end.
             cursor.next = end;
         } else if cursor.next < log_start || cursor.next > offsets.log_end {
-            cursor.next =
-                resolve(&cursor.partition, cursor.position, self.reset, self.bound, self.context.clock.wall()).await?;
+            let now = self.context.clock.wall();
+            cursor.next = Box::pin(resolve(&cursor.partition, cursor.position, self.reset, self.bound, now)).await?;
         }
 
         if cursor.next < self.bound.batches_end(offsets) {

@@ -4,6 +4,7 @@ mod faults;
 mod groups;
 mod guide;
 mod https;
+mod polled_batches;
 mod reads;
 pub(crate) mod tokens;
 mod transactions;

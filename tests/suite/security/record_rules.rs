@@ -87,6 +87,9 @@ fn each_way_of_reading_has_only_own_records() {
     let cursor = ann.must("PUT", "/v1/groups/g/members/m", &join).unwrap()["cursor"].take();
     let polled = ann.must("POST", "/v1/groups/g/members/m/poll", &json!({"cursor": cursor})).unwrap();
     assert_only_own("poll", &polled.to_string());
+    let poll = Request::json("/v1/groups/g/members/m/poll", json!({"cursor": cursor}).to_string());
+    let polled = ann.send(poll.header("accept", "application/vnd.tidegate.polled-batches")).unwrap();
+    assert_only_own("poll of batches", &polled.text());
 
     let ticket = ann.must("POST", "/v1/security/tickets", &json!({"path": "/v1/topics/t/export.csv"})).unwrap();
     let target = format!("{TOPIC}/export.csv?ticket={}", ticket["ticket"].as_str().unwrap());

@@ -48,6 +48,16 @@ impl Encoding {
         }
     }
 
+    /// The value of the topic config `value.encoding` that means this encoding.
+    pub const fn as_config(self) -> &'static str {
+        match self {
+            Self::Unknown => "unknown",
+            Self::Json => "json",
+            Self::Text => "text",
+            Self::Bytes => "bytes",
+        }
+    }
+
     /// This encoding or, if it is unknown, that of the topic.
     #[must_use]
     pub const fn or(self, of_topic: Self) -> Self {

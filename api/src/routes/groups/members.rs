@@ -22,6 +22,7 @@ use crate::records::write_page::PageLimits;
 use crate::request::{GroupMemberPath, Handling, Json, NoParameters, Query, parse_json_as, read_body, require_range};
 use crate::response::json::JsonBody;
 use crate::response::page;
+use crate::response::polled_batches::{self, PrefersBatches};
 use crate::routes::read::fetch::partitions::{PARTITIONS_MAX, body_page_limits, body_wait};
 use crate::routes::read::fetch::query::MAX_BYTES_DEFAULT;
 use crate::schemas::groups::{
@@ -144,6 +145,12 @@ async fn join_group(
 ///
 /// When the member's partitions change, a poll returns at once, possibly without records. Continue with the new cursor.
 /// The group also passes the records that a filter leaves out.
+///
+/// If `Accept` begins with `application/vnd.tidegate.polled-batches`, the response may have that type. It consists of
+/// a length (4 bytes, big-endian), a JSON object of this length, and stored batches. In place of `records`, the object
+/// has `batches`: for each partition its `topic`, `partition`, `from_offset`, `value_encoding`, and the `bytes` of its
+/// batches. `max_bytes` counts the batches as they are stored. A poll with a filter, with `encoding` or without records
+/// gets JSON, and so does one whose next batch has more than `max_records`.
 #[utoipa::path(
     post, path = "/v1/groups/{group}/members/{member}/poll", operation_id = "pollGroup", tag = "groups", params(GroupMemberPath),
     request_body(content = PollGroup, content_type = "application/json"),
@@ -153,21 +160,30 @@ async fn poll_group(
     state: ApiState,
     path: GroupMemberPath,
     _: Query<NoParameters>,
+    PrefersBatches(prefers_batches): PrefersBatches,
     body: Json<PollGroup>,
 ) -> Result<Response, ApiError> {
     let Json { value: mut poll, ignored, permit: _ } = body;
     let gateway = state.gateway()?;
     let (limits, page_limits) = poll.limits(gateway, state.limits())?;
     let cursor = path.read_cursor(&poll.cursor)?;
-    let (mut member, fetched) = gateway.poll_group(&path.group, &path.member, &cursor, &poll.what(limits)?).await?;
+    let (member, fetched) = gateway.poll_group(&path.group, &path.member, &cursor, &poll.what(limits)?).await?;
+
+    // The filter includes that of the caller's token.
+    let is_unchanged = page_limits.filter.is_none() && poll.encoding.is_none();
+    if prefers_batches
+        && is_unchanged
+        && let Some(taken) = polled_batches::take(&fetched, page_limits.max_records as u64)
+    {
+        let end = PollEnd::after(taken.iter().map(|taken| (taken.fetched, taken.next_offset)), member, &path);
+        return Ok((ignored, polled_batches::respond(gateway, &taken, end)?).into_response());
+    }
+
     let end = move |read: &[(Fetched, Offset)]| {
-        read.iter()
-            .filter(|(fetched, next)| *next > fetched.start)
-            .for_each(|(fetched, next)| member.advance(fetched, *next));
-        let MemberState { cursor, member_epoch, assignment, rejected, skipped, .. } = member_state(&member, &path);
-        PollEnd { cursor, member_epoch, assignment, rejected, skipped }
+        PollEnd::after(read.iter().map(|(fetched, next)| (fetched, *next)), member, &path)
     };
-    page::respond(gateway, fetched, page_limits, ignored, end).await
+    // Boxed, so that a waiting poll does not hold its memory.
+    Box::pin(page::respond(gateway, fetched, page_limits, ignored, end)).await
 }
 
 /// Send a heartbeat
@@ -289,4 +305,17 @@ struct PollEnd {
     assignment: Vec<PartitionPosition>,
     rejected: Vec<PartitionName>,
     skipped: Vec<SkippedRecords>,
+}
+
+impl PollEnd {
+    /// Moves the member to the offset at which each partition goes on.
+    fn after<'f>(
+        read: impl Iterator<Item = (&'f Fetched, Offset)>,
+        mut member: GroupMember,
+        path: &GroupMemberPath,
+    ) -> Self {
+        read.filter(|(fetched, next)| *next > fetched.start).for_each(|(fetched, next)| member.advance(fetched, next));
+        let MemberState { cursor, member_epoch, assignment, rejected, skipped, .. } = member_state(&member, path);
+        Self { cursor, member_epoch, assignment, rejected, skipped }
+    }
 }

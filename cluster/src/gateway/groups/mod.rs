@@ -239,6 +239,7 @@ impl Gateway {
         Ok(known)
     }
 
+    /// The steps around the wait are boxed, so that a waiting call does not hold their memory.
     async fn call(
         &self,
         group: &GroupId,
@@ -250,17 +251,17 @@ impl Gateway {
         self.authorize_reading(poll.seek.iter().map(|(at, _)| at.topic.as_str()))?;
         let limits = poll.limits;
         let deadline = Instant::now() + limits.max_wait;
-        let coordinator = self.coordinator(group).await?;
-        let mut known = self.sought(cursor, poll).await?;
+        let coordinator = Box::pin(self.coordinator(group)).await?;
+        let mut known = Box::pin(self.sought(cursor, poll)).await?;
         let mut before = None;
         let mut rejected = Vec::new();
         let mut guard = DisconnectGuard { gateway: self, coordinator: &coordinator, group, member, call: None };
         loop {
-            let progress = self.progress(cursor, poll.acknowledges && before.is_none()).await;
+            let progress = Box::pin(self.progress(cursor, poll.acknowledges && before.is_none())).await;
             let called_at = Instant::now();
             let wait = deadline.saturating_duration_since(called_at);
             let call = GroupCall::Call { group: group.clone(), member: member.clone(), progress, wait };
-            let mut state = match (self.ask_member(&coordinator, call).await, before.take()) {
+            let mut state = match (Box::pin(self.ask_member(&coordinator, call)).await, before.take()) {
                 // The positions are committed, so this call has succeeded. The next one returns the error.
                 (Err(Error::Member(_)), Some(before)) => {
                     return Ok((GroupMember { assignment: Vec::new(), ..before }, Vec::new()));
@@ -273,7 +274,7 @@ impl Gateway {
             self.authorize_member(group, state.owned.iter().map(|owned| owned.topic.as_str()))?;
             rejected.extend(state.rejected.iter().copied());
             let news = state.news.take();
-            let logs = self.logs_of(&state, &known).await;
+            let logs = Box::pin(self.logs_of(&state, &known)).await;
             let mut now = self.member(state, &known, &logs);
             now.rejected = self.names(&rejected);
             now.reject_foreign(poll.seek.iter().map(|(at, _)| at));
@@ -285,8 +286,8 @@ impl Gateway {
             if has_changed && self.metadata().image.has_transactions() {
                 now.note_origins(cursor);
             }
-            let (mut log, is_whole) =
-                self.positions_of(&now, &logs, |at| !is_heartbeat && !poll.paused.contains(at)).await?;
+            let is_read = |at: &TopicPartition| !is_heartbeat && !poll.paused.contains(at);
+            let (mut log, is_whole) = Box::pin(self.positions_of(&now, logs, is_read)).await?;
             let is_urgent = has_to_confirm || has_changed || !now.gaps.is_empty();
             let max_wait = if is_urgent { Duration::ZERO } else { self.poll_wait(deadline, is_whole) };
             let fetched = tokio::select! {
@@ -299,7 +300,7 @@ impl Gateway {
                 fetched = read(&mut log, FetchLimits { max_wait, ..limits }) => fetched?,
             };
             if !poll.sends_heartbeats && fetched.iter().any(|fetched| !fetched.batches.is_empty()) {
-                guard.allow_processing(idle_at).await?;
+                Box::pin(guard.allow_processing(idle_at)).await?;
             }
             // The node may have lost its standing during the wait, and the caller a right.
             self.confirm().await?;
@@ -352,11 +353,11 @@ impl Gateway {
     async fn positions_of(
         &self,
         member: &GroupMember,
-        logs: &LogStates,
+        logs: LogStates,
         is_read: impl Fn(&TopicPartition) -> bool,
     ) -> Result<(Subscription, bool), Error> {
         let open = |position: &&MemberPosition| {
-            let log = self.broker.logs().described(&position.partition, logs).ok()?;
+            let log = self.broker.logs().described(&position.partition, &logs).ok()?;
             // The position was checked against the described log. That of another leader may have other records there.
             let is_checked = self.broker.leaders().is_alone()
                 || logs.get(&position.partition).is_ok_and(|state| state.epoch == log.epoch());
