@@ -22,10 +22,13 @@ RUN for crate in types storage cluster api api/kafka api/listener client client/
 
 COPY . .
 RUN .ci/setup console
+# With 1, the binary is that of `make dist`. It is faster, and takes twice as long to build.
+ARG GUIDED=0
 # The cache belongs to all clones, and cargo judges by file times.
 RUN --mount=type=cache,target=/src/target \
     find web-console/dist types storage cluster api client server \( -name '*.rs' -o -name '*.gz' \) -exec touch {} + \
-    && cargo build --profile dist --locked -p tidegate-server --bin tidegate && cp target/dist/tidegate /usr/local/bin/
+    && if [ "$GUIDED" = 1 ]; then .ci/dist; else cargo build --profile dist --locked -p tidegate-server --bin tidegate; fi \
+    && cp target/dist/tidegate /usr/local/bin/
 
 FROM debian:bookworm-slim
 COPY --from=build /usr/local/bin/tidegate /usr/local/bin/

@@ -32,7 +32,7 @@ jobs:
       TAG: ${{ github.ref_name }}-${{ matrix.arch }}
     steps:
       - uses: actions/checkout@v5
-      - run: docker build --tag "$IMAGE:${TAG#v}" .
+      - run: docker build --build-arg GUIDED=1 --tag "$IMAGE:${TAG#v}" .
       # The binary of the image runs on older systems than one that was built on the runner.
       - name: Pack the binary of the image
         run: |
