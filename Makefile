@@ -52,8 +52,8 @@ run: node ## Start a node on 127.0.0.1:8080, its data in ./tidegate-data (ARGS="
 cluster: node ## Start three nodes on 127.0.0.1:8080 to 8082, their data in ./tidegate-cluster (ARGS="--nodes 5 --port 9000" and the like)
 	@exec $(BIN)/tidegate dev $(ARGS)
 
-dist: setup ## Build the binary that is installed elsewhere: small, and slow to build (target/dist/tidegate)
-	$(CARGO) build --profile dist --locked -p tidegate-server --bin tidegate
+dist: setup ## Build the binary that is installed elsewhere: small, fast, and slow to build (target/dist/tidegate)
+	.ci/dist
 	@ls -lh $(dir $(BIN))dist/tidegate
 
 demo: node ## Open the flight board, which needs Java and Maven; without them, the chat
@@ -159,6 +159,10 @@ bench/kafka-protocol: node ## Measure beside Kafka with Kafka's own tools on bot
 	@.ci/setup kafka
 	@exec tests/benches/scripts/kafka_protocol.py $(BIN)/tidegate $(ARGS)
 
+bench/latency: node ## Measure latency at a fixed rate beside Kafka, with retention and compaction (ARGS="--minutes 10 --plot docs/latency.svg")
+	@.ci/setup kafka
+	@exec tests/benches/scripts/latency.py $(BIN)/tidegate $(ARGS)
+
 bench/queues: benches ## Measure workers beside Kafka's share groups and NATS JetStream; needs nats-server (ARGS="--rounds 3")
 	@.ci/setup kafka
 	@exec tests/benches/scripts/queues.py $(BIN) $(ARGS)
@@ -180,6 +184,9 @@ bench/aborts: node ## Measure memory, starts and fetches with many transactions 
 
 bench/instructions: node ## Count the instructions of requests beside an earlier build; needs valgrind (BASELINE=path)
 	@exec tests/benches/scripts/instructions.py $(BIN)/tidegate $(BASELINE)
+
+bench/budget: benches ## Count instructions, allocations and calls of one produce by layer; needs valgrind (PEER=path)
+	@exec tests/benches/scripts/budget.py $(BIN) $(PEER)
 
 bench/baseline: node ## Measure produces and fetches on three nodes beside an earlier build (BASELINE=path ROUNDS=6)
 	@exec tests/benches/scripts/baseline.py $(BIN)/tidegate $(BASELINE)
@@ -210,6 +217,9 @@ bench/journal-nodes: node ## Measure the journal in a cluster and at a start (AR
 
 bench/groups: benches ## Measure joining, rebalancing, commits and idle members
 	@ulimit -n hard; exec $(BIN)/bench groups
+
+bench/controller: benches ## Measure the metadata of 100 nodes with up to a million partitions
+	@exec $(BIN)/bench controller
 
 bench/live: benches ## Measure live streams beside a plain server and, if installed, nats-server (ARGS="fanout paced producers idle stalled state")
 	@ulimit -n hard; exec $(BIN)/bench live $(ARGS)

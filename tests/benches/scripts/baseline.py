@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """`make bench WHAT=baseline`: produces and fetches of this build and of an earlier one, on three nodes each, in turn.
 
-Arguments: the two programs. ROUNDS=6 and SECONDS_EACH=2 change the length. The client is always this build.
+Arguments: the two programs. ROUNDS=6 and SECONDS_EACH=2 change the length, NODES=1 the size of the clusters, and
+ONLY=produce the loads. The client is always this build.
 """
 
 import json
@@ -18,9 +19,12 @@ PROGRAM = sys.argv[1]
 BASELINE = sys.argv[2]
 PORT = int(os.environ.get("PORT", 18280))
 ROUNDS = int(os.environ.get("ROUNDS", 6))
+NODES = int(os.environ.get("NODES", 3))
 SECONDS = os.environ.get("SECONDS_EACH", "2")
 LOADS = {
     "produce, one record of 256 B, 64 connections": "produce --topic written --form raw --connections 64 --record-bytes 256",
+    "produce, one record of 256 B, one connection": "produce --topic written --form raw --connections 1 --record-bytes 256",
+    "produce, 100 JSON records of 100 B": "produce --topic written --records-per-request 100 --record-bytes 100",
     "produce, batches of 100 KB": "produce --topic written --form batches",
     "fetch, JSON pages of 100 KB": "consume --topic read",
     "fetch, batches of 100 KB": "consume --topic read --form batches",
@@ -48,17 +52,18 @@ class Cluster:
 class Figures:
     rate: float
     microseconds: float
+    p50: float
 
 
 @contextmanager
 def started(program, port):
     with tempfile.TemporaryDirectory() as folder:
-        command = [program, "dev", "--nodes", "3", "--port", str(port), "--data-dir", f"{folder}/nodes"]
+        command = [program, "dev", "--nodes", str(NODES), "--port", str(port), "--data-dir", f"{folder}/nodes"]
         with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process:
             try:
                 cluster = Cluster(port, Path(folder, "nodes"))
                 cluster.run("cluster health --exit-when-healthy --timeout 30s -q")
-                cluster.run("topic create read -p 1 -r 3")
+                cluster.run(f"topic create read -p 1 -r {NODES}")
                 cluster.run("bench produce --topic read --records 200000 --no-verify -q")
                 yield cluster
             finally:
@@ -67,7 +72,7 @@ def started(program, port):
 
 def measure(cluster, load):
     kind, _, topic, *_ = load.split()
-    cluster.run("topic create written -p 1 -r 3")
+    cluster.run(f"topic create written -p 1 -r {NODES}")
     leader = cluster.leader(topic)
 
     before = cluster.processor_seconds()
@@ -77,7 +82,8 @@ def measure(cluster, load):
     cluster.run("topic delete written --yes")
     os.sync()
     result = json.loads(output)[kind]
-    return Figures(rate=result["records_per_second"], microseconds=seconds * 1e6 / result["records"])
+    microseconds = seconds * 1e6 / result["records"]
+    return Figures(rate=result["records_per_second"], microseconds=microseconds, p50=result["latency_us"]["p50"])
 
 
 def summary(ratios):
@@ -87,8 +93,11 @@ def summary(ratios):
 with ExitStack() as stack:
     ours = stack.enter_context(started(PROGRAM, PORT))
     theirs = stack.enter_context(started(BASELINE, PORT + 100))
-    print("| load | records/s | rate, to the earlier build | processor time, to the earlier build |\n|---|---|---|---|")
+    print("| load | records/s | rate, to the earlier build | processor time | p50 |\n|---|---|---|---|---|")
     for name, load in LOADS.items():
+        if os.environ.get("ONLY", "") not in name:
+            continue
+
         # The first round warms up. The two builds take turns at going first.
         rounds = []
         for number in range(ROUNDS + 1):
@@ -100,4 +109,5 @@ with ExitStack() as stack:
         rate = statistics.median(new.rate for new, _ in rounds)
         rates = summary([new.rate / old.rate for new, old in rounds])
         times = summary([new.microseconds / old.microseconds for new, old in rounds])
-        print(f"| {name} | {rate:,.0f} | {rates} | {times} |", flush=True)
+        latencies = summary([new.p50 / old.p50 for new, old in rounds])
+        print(f"| {name} | {rate:,.0f} | {rates} | {times} | {latencies} |", flush=True)

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""`make bench WHAT=chores`: filters, groups, waiting polls and new partitions, beside an earlier build.
+"""`make bench WHAT=chores`: filters, groups, waiting polls, new partitions and heartbeats, beside an earlier build.
 
 Each measurement has new nodes. The builds take turns, and each uses its own command line.
 """
@@ -26,7 +26,7 @@ POLLS = 5_000
 parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("program")
 parser.add_argument("baseline")
-parser.add_argument("parts", nargs="*", help="filters, groups, polls or partitions; by default all")
+parser.add_argument("parts", nargs="*", help="filters, groups, polls, partitions or heartbeats; by default all")
 parser.add_argument("--flights", help="the path of flights.csv.zip; filters need it")
 parser.add_argument("--partitions", type=int, default=10_000)
 parser.add_argument("--rounds", type=int, default=5)
@@ -38,6 +38,7 @@ FOLDERS = tempfile.TemporaryDirectory()
 class Node:
     program: str
     pid: int
+    folder: Path
 
     def run(self, words, **options):
         command = [self.program, *words.split(), "-q", "--server", f"127.0.0.1:{PORT}"]
@@ -62,7 +63,7 @@ def started(program, nodes=1):
     quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
     with subprocess.Popen([program, *words.split(), "--data-dir", f"{folder}/data"], **quiet) as process:
         try:
-            node = Node(program, process.pid)
+            node = Node(program, process.pid, Path(folder, "data"))
             node.run("cluster health --exit-when-healthy --timeout 30s")
             yield node
         finally:
@@ -137,8 +138,20 @@ def partitions(program):
         return {f"{OPTIONS.partitions} new partitions with three replicas, s": seconds_of(create, node)}
 
 
+def heartbeats(program):
+    def idle_percent(nodes, seconds=5):
+        with started(program, nodes) as node:
+            # Linux's clock of a process is finer than the ticks in /proc.
+            clocks = [~int(file.read_text()) << 3 | 2 for file in node.folder.glob("*/pid")]
+            before = sum(map(time.clock_gettime, clocks))
+            time.sleep(seconds)
+            return (sum(map(time.clock_gettime, clocks)) - before) / seconds / nodes * 100
+
+    return {f"an idle node among {nodes}, % of a core": idle_percent(nodes) for nodes in [3, 9]}
+
+
 def main():
-    parts = {part.__name__: part for part in [filters, groups, polls, partitions]}
+    parts = {part.__name__: part for part in [filters, groups, polls, partitions, heartbeats]}
     for name in OPTIONS.parts or parts:
         rounds = [(parts[name](OPTIONS.program), parts[name](OPTIONS.baseline)) for _ in range(OPTIONS.rounds)]
         for figure in rounds[0][0]:

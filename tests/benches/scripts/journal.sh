@@ -95,7 +95,7 @@ measure() {
     ' >>"$folder/results"
 }
 
-# Prints the medians of each load and server, and the rate of this build divided by that of the server.
+# Prints the medians of each load and server, and this build's rate divided by the server's in the same round.
 report() {
     awk '
         function median(row, field,    count, i, j, sorted) {
@@ -113,13 +113,18 @@ report() {
             failed[row] += $9
         }
         END {
-            print "records partitions connections server    requests/s  p99, ms  processor, us  written/acked  this/server  failed"
+            print "records partitions connections server    requests/s  p99, ms  processor, us  written/acked  this/server  least  most  failed"
             for (at = 1; at <= row_count; at++) {
                 split(row = rows[at], load)
                 rate = median(row, 5)
-                if (load[4] == "this") own = rate
-                printf "%7d %10d %11d %-9s %10.0f %8.1f %14.1f %14.2f %12.2f %7d\n", load[1], load[2], load[3], load[4],
-                    rate, median(row, 6), median(row, 7), median(row, 8), rate ? own / rate : 0, failed[row]
+                if (load[4] == "this") own = row
+                for (round = 1; round <= rounds[row]; round++) {
+                    seen[row, "ratio", round] = ratio = seen[row, 5, round] ? seen[own, 5, round] / seen[row, 5, round] : 0
+                    if (round == 1 || ratio < least) least = ratio
+                    if (round == 1 || ratio > most) most = ratio
+                }
+                printf "%7d %10d %11d %-9s %10.0f %8.1f %14.1f %14.2f %12.2f %6.2f %5.2f %7d\n", load[1], load[2], load[3], load[4],
+                    rate, median(row, 6), median(row, 7), median(row, 8), median(row, "ratio"), least, most, failed[row]
             }
         }' "$folder/results"
 }

@@ -39,7 +39,8 @@ class Connection:
         """Returns the body of a successful answer. The node writes a head in one piece."""
         head, _, body = self.socket.recv(16384).partition(b"\r\n\r\n")
         assert head.startswith(b"HTTP/1.1 2"), (head, body)
-        if missing := int(LENGTH.search(head)[1]) - len(body):
+        length = LENGTH.search(head)
+        if missing := int(length[1] if length else 0) - len(body):
             body += self.socket.recv(missing, socket.MSG_WAITALL)
         return body
 
