@@ -218,8 +218,8 @@ bench/journal-nodes: node ## Measure the journal in a cluster and at a start (AR
 bench/groups: benches ## Measure joining, rebalancing, commits and idle members
 	@ulimit -n hard; exec $(BIN)/bench groups
 
-bench/controller: benches ## Measure the metadata of 100 nodes with up to a million partitions
-	@exec $(BIN)/bench controller
+bench/controller: harness ## Measure the metadata of 100 nodes with up to a million partitions
+	@exec $(BIN)/harness controller
 
 bench/live: benches ## Measure live streams beside a plain server and, if installed, nats-server (ARGS="fanout paced producers idle stalled state")
 	@ulimit -n hard; exec $(BIN)/bench live $(ARGS)

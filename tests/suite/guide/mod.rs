@@ -28,7 +28,7 @@ const NOT_RUN: [(&str, &str); 20] = [
     ("README.md", "it reads until it is stopped"),
     ("README.md", "it belongs to the loops above"),
     ("docs/guide/cluster.md", "it needs several nodes"),
-    ("docs/guide/deploy.md", "it builds a binary for a quarter of an hour"),
+    ("docs/guide/deploy.md", "it builds a binary for most of an hour"),
     ("docs/guide/deploy.md", "it needs Docker"),
     ("docs/guide/deploy.md", "it needs Docker"),
     ("docs/guide/deploy.md", "it installs a service"),
