@@ -60,6 +60,7 @@ pub use log::{
 };
 pub use producer_state::{DuplicateCheck, IdempotencyConfig, ProducerDescription, ProducerState};
 pub use reader::{FileRange, Isolation, Located, LogReader, ReadMode, ReadResult};
+pub use store::creation::NewLog;
 pub use store::disk_pool::{DiskPool, SyncObserver, WriteMode};
 pub use store::removal::RetiredLog;
 pub use store::{DirectoryIdentity, Store};

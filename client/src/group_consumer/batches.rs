@@ -3,21 +3,32 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use reqwest::header::CONTENT_TYPE;
 use tidegate_types::{Encoding, StoredBatches};
 
 use super::poll::{GroupRecord, PartitionBatches, Polled};
 use crate::consumer::ConsumedBatch;
 use crate::record::Record;
+use crate::transport::call::Answer;
 
 pub(super) const MEDIA_TYPE: &str = "application/vnd.tidegate.polled-batches";
 /// The most bytes that the batches of one poll may have when they are decompressed.
 const UNPACKED_BYTES_MAX: usize = 8 << 20;
 
+pub(super) fn are_in(answer: &Answer) -> bool {
+    answer.headers.get(CONTENT_TYPE).is_some_and(|kind| kind == MEDIA_TYPE)
+}
+
+/// The answer without its records, and the bytes of its batches.
+pub(super) fn split(body: &[u8]) -> Option<(Polled, &[u8])> {
+    let (length, rest) = body.split_first_chunk()?;
+    let (object, batches) = rest.split_at_checked(usize::try_from(u32::from_be_bytes(*length)).ok()?)?;
+    Some((serde_json::from_slice(object).ok()?, batches))
+}
+
 /// `None` if the answer is damaged, does not match its positions, or is too large.
 pub(super) fn read(body: &Bytes) -> Option<Polled> {
-    let (length, rest) = body.split_first_chunk()?;
-    let (object, mut rest) = rest.split_at_checked(usize::try_from(u32::from_be_bytes(*length)).ok()?)?;
-    let mut polled: Polled = serde_json::from_slice(object).ok()?;
+    let (mut polled, mut rest) = split(body)?;
 
     let mut room = UNPACKED_BYTES_MAX;
     for PartitionBatches { topic, partition, from_offset, bytes, value_encoding } in polled.batches.drain(..) {

@@ -14,6 +14,7 @@ pub struct GroupConsumerBuilder {
     pub(super) subscription: GroupSubscription,
     pub(super) commits: bool,
     pub(super) sends_heartbeats: bool,
+    pub(super) fetches_ahead: bool,
     pub(super) filter: Option<String>,
     pub(super) retry_timeout: Option<Duration>,
 }
@@ -104,6 +105,14 @@ impl GroupConsumerBuilder {
         self
     }
 
+    /// Fetches the next records while the program processes a large poll. Offsets are committed at the same
+    /// points as without it. It has no effect with a filter, or without heartbeats.
+    #[must_use]
+    pub const fn fetch_ahead(mut self) -> Self {
+        self.fetches_ahead = true;
+        self
+    }
+
     /// Commits offsets only with [`commit`](super::GroupConsumer::commit) and
     /// [`commit_offsets`](super::GroupConsumer::commit_offsets), not with each poll.
     #[must_use]
@@ -129,6 +138,7 @@ impl Client {
             subscription: GroupSubscription { offset_reset: "latest", ..GroupSubscription::default() },
             commits: true,
             sends_heartbeats: true,
+            fetches_ahead: false,
             filter: None,
             retry_timeout: None,
         }

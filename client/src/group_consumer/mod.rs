@@ -1,5 +1,6 @@
 //! A member of a consumer group.
 
+mod ahead;
 mod batches;
 mod config;
 mod heartbeats;
@@ -13,11 +14,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use reqwest::Method;
-use reqwest::header::CONTENT_TYPE;
-use serde_json::json;
+use serde_json::{Value, json};
 use tidegate_types::ErrorCode;
 use tokio::time::Instant;
 
+use self::ahead::{ANSWER_BYTES_MIN, BackgroundCall, PollAhead};
 pub use self::config::GroupConsumerBuilder;
 use self::heartbeats::{Heartbeats, Timeouts};
 pub use self::listener::RebalanceListener;
@@ -88,6 +89,7 @@ pub struct GroupConsumer {
     may_announce: bool,
     /// How many of the next polls ask for JSON in place of stored batches.
     json_polls: u32,
+    ahead: Option<PollAhead>,
 }
 
 impl GroupConsumerBuilder {
@@ -113,6 +115,7 @@ impl GroupConsumerBuilder {
             heartbeats: None,
             may_announce: true,
             json_polls: 0,
+            ahead: None,
         }
     }
 }
@@ -165,6 +168,10 @@ impl GroupConsumer {
     }
 
     async fn poll_once(&mut self, mut wait: Duration, separates_changes: bool) -> Result<GroupPoll, Error> {
+        if let Some(polled) = self.take_ahead().await {
+            return Ok(self.accept(polled));
+        }
+
         let mut withheld = BTreeSet::new();
         loop {
             let cursor = match &self.cursor {
@@ -175,23 +182,10 @@ impl GroupConsumer {
                 // The program has yet to learn of the partitions that the join has returned.
                 wait = Duration::ZERO;
             }
-            let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(0);
-            let mut body = json!({
-                "cursor": cursor, "ack": self.config.commits, "max_wait_ms": wait_ms, "max_bytes": POLL_BYTES,
-                "max_records": self.records_max.unwrap_or(RECORDS_MAX).clamp(1, self.records_limit),
-                "seek": self.seeks, "paused": &self.paused | &withheld,
-            });
-            if let Some(filter) = &self.config.filter {
-                body["filter"] = filter.as_str().into();
-            }
-            if self.timeouts.is_some() && self.may_announce {
-                body["sends_heartbeats"] = true.into();
-            }
-            let limit = ResponseLimit::Bytes(POLL_BYTES + JSON_RECORD_BYTES);
-            let mut call = self.call(Method::POST, Some("poll")).json(&body)?.bounded(limit).within(wait + ANSWER_TIME);
-            call.headers.extend((self.json_polls == 0).then(|| ("accept", format!("{}, */*", batches::MEDIA_TYPE))));
+            let call = self.poll_call(self.poll_request(&cursor, &withheld), self.config.commits, wait)?;
             match self.send(&call).await {
                 Ok(answer) => {
+                    self.ahead = self.poll_after(&answer);
                     let Some(polled) = self.read(&answer)? else { continue };
                     if !separates_changes || polled.records.is_empty() || !self.is_changed(&polled.assignment) {
                         return Ok(self.accept(polled));
@@ -220,10 +214,74 @@ impl GroupConsumer {
         }
     }
 
+    /// Starts the poll that follows an answer with many batches.
+    fn poll_after(&self, answer: &Answer) -> Option<PollAhead> {
+        // Without heartbeats, a poll that finds no records would leave the program only its session timeout.
+        let is_allowed = self.config.fetches_ahead && self.timeouts.is_some();
+        if !is_allowed || answer.body.len() < ANSWER_BYTES_MIN || !batches::are_in(answer) {
+            return None;
+        }
+        // After a change, the new cursor would confirm that the program has given up the removed partitions.
+        let (polled, _) = batches::split(&answer.body).filter(|(polled, _)| !self.is_changed(&polled.assignment))?;
+
+        let request = self.poll_request(&polled.cursor, &BTreeSet::new());
+        let call = self.poll_call(request.clone(), false, Duration::ZERO).ok()?;
+        Some(PollAhead { request, call: BackgroundCall::start(&self.config.client, call) })
+    }
+
+    /// The records that were fetched ahead, if the next poll can return them. An ordinary poll reports any error.
+    async fn take_ahead(&mut self) -> Option<Polled> {
+        let ahead = self.ahead.take()?;
+        let cursor = self.cursor.clone()?;
+        // A seek, a pause or another limit changes the request.
+        if ahead.request != self.poll_request(&cursor, &BTreeSet::new()) {
+            return None;
+        }
+
+        let body = json!({"cursor": cursor, "ack": self.config.commits});
+        let heartbeat = self.call(Method::POST, Some("heartbeat")).json(&body).ok()?;
+        let heartbeat = BackgroundCall::start(&self.config.client, heartbeat);
+        let answer = ahead.call.answer().await?;
+        let next = self.poll_after(&answer);
+        let polled = self.read(&answer).ok()??;
+        let member: Polled = heartbeat.answer().await?.json().ok()?;
+        if member.cursor != cursor || polled.records.is_empty() || self.is_changed(&polled.assignment) {
+            return None;
+        }
+
+        self.ahead = next;
+        Some(polled)
+    }
+
+    /// The fields of a poll that select its records.
+    fn poll_request(&self, cursor: &str, withheld: &BTreeSet<GroupTopicPartition>) -> Value {
+        let mut request = json!({
+            "cursor": cursor, "max_bytes": POLL_BYTES,
+            "max_records": self.records_max.unwrap_or(RECORDS_MAX).clamp(1, self.records_limit),
+            "seek": self.seeks, "paused": &self.paused | withheld,
+        });
+        if let Some(filter) = &self.config.filter {
+            request["filter"] = filter.as_str().into();
+        }
+        request
+    }
+
+    fn poll_call(&self, mut request: Value, commits: bool, wait: Duration) -> Result<Call, Error> {
+        request["ack"] = commits.into();
+        request["max_wait_ms"] = u64::try_from(wait.as_millis()).unwrap_or(0).into();
+        if self.timeouts.is_some() && self.may_announce {
+            request["sends_heartbeats"] = true.into();
+        }
+
+        let limit = ResponseLimit::Bytes(POLL_BYTES + JSON_RECORD_BYTES);
+        let mut call = self.call(Method::POST, Some("poll")).json(&request)?.bounded(limit).within(wait + ANSWER_TIME);
+        call.headers.extend((self.json_polls == 0).then(|| ("accept", format!("{}, */*", batches::MEDIA_TYPE))));
+        Ok(call)
+    }
+
     /// Parses the answer to a poll. `None` if the poll has to be repeated.
     fn read(&mut self, answer: &Answer) -> Result<Option<Polled>, Error> {
-        let has_batches = answer.headers.get(CONTENT_TYPE).is_some_and(|kind| kind == batches::MEDIA_TYPE);
-        if self.json_polls > 0 || !has_batches {
+        if self.json_polls > 0 || !batches::are_in(answer) {
             self.json_polls = self.json_polls.saturating_sub(1);
             return answer.json().map(Some);
         }

@@ -2,13 +2,13 @@
 //!
 //! Opening a log reads it, and removing one deletes its files: both run on threads that may block.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
-use tidegate_storage::{PartitionLog, RecoveryReport, RetiredLog};
+use tidegate_storage::{NewLog, PartitionLog, RecoveryReport, RetiredLog};
 use tidegate_types::{PartitionIndex, TopicPartition};
 use tokio::task::JoinHandle;
 
@@ -23,6 +23,11 @@ use crate::stored::blocking;
 
 /// The logs that a running node creates at a time. They wait for syncs, and need little processor time.
 const CREATIONS_MAX: usize = 32;
+/// So many new logs of a topic are worth syncs of the whole file system.
+const CREATED_TOGETHER_MIN: usize = 256;
+
+/// A log that is ready for its partition.
+type OpenLog = (PartitionLog, RecoveryReport);
 
 /// Whether a log is opened for the first time, or after a failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -104,9 +109,11 @@ impl PartitionRegistry {
             }
         }
         let is_starting = self.unopened.load(Ordering::Relaxed) > 0;
+        let mut created = self.create_together(topic, &new).await;
         let mut opening = stream::iter(new)
-            .map(|(index, assignment)| async move {
-                (index, self.open_partition(topic, index, assignment, Attempt::First).await)
+            .map(|(index, assignment)| {
+                let log = created.remove(&index);
+                async move { (index, self.open_partition(topic, index, assignment, log, Attempt::First).await) }
             })
             .buffer_unordered(if is_starting { self.config.recovery_threads.max(1) } else { CREATIONS_MAX });
         let mut opened = Vec::new();
@@ -121,6 +128,28 @@ impl PartitionRegistry {
         let keyless_records = known.map_or(0, |open| open.keyless_records.load(Ordering::Relaxed));
         let counts = self.context.counts.of_topic(&topic.name);
         OpenTopic { topic: Arc::clone(topic), slots, counts, keyless_records: AtomicU32::new(keyless_records) }
+    }
+
+    /// Creates the new logs of a large topic. The others are opened one by one, also after an error.
+    async fn create_together(
+        &self,
+        topic: &Arc<Topic>,
+        new: &[(PartitionIndex, Assignment)],
+    ) -> BTreeMap<PartitionIndex, OpenLog> {
+        if new.len() < CREATED_TOGETHER_MIN {
+            return BTreeMap::new();
+        }
+
+        let new_log = |(index, assignment): &(PartitionIndex, Assignment)| NewLog {
+            id: TopicPartition { topic: topic.name.clone(), partition: *index },
+            epoch: if let RoleChange::Leading { epoch } = assignment.role { Some(epoch) } else { None },
+        };
+        let logs = new.iter().map(new_log).collect();
+        let store = Arc::clone(&self.store);
+        let topic = Arc::clone(topic);
+        let now = self.context.clock.moment();
+        let created = blocking(move || store.create_logs(topic.id, logs, &topic.config, now)).await;
+        created.inspect_err(|error| tracing::info!(%error, "new logs are created one by one")).unwrap_or_default()
     }
 
     /// Saves with one write that logs exist. Otherwise each first append would rewrite the whole checkpoint.
@@ -140,10 +169,14 @@ impl PartitionRegistry {
         topic: &Arc<Topic>,
         index: PartitionIndex,
         assignment: Assignment,
+        created: Option<OpenLog>,
         attempt: Attempt,
     ) -> Slot {
         let id = TopicPartition { topic: topic.name.clone(), partition: index };
-        let result = self.open_log(topic, id.clone(), assignment.role).await;
+        let result = match created {
+            Some(log) => Ok(Ok(log)),
+            None => self.open_log(topic, id.clone(), assignment.role).await,
+        };
         let reporter = self.faults.reporter(topic.id, id.clone());
         let has_other_leader = matches!(assignment.role, RoleChange::Following { leader: Some(_), .. });
         match result {
@@ -197,7 +230,7 @@ impl PartitionRegistry {
         topic: &Arc<Topic>,
         id: TopicPartition,
         role: RoleChange,
-    ) -> JoinHandle<Result<(PartitionLog, RecoveryReport), tidegate_storage::Error>> {
+    ) -> JoinHandle<Result<OpenLog, tidegate_storage::Error>> {
         let store = Arc::clone(&self.store);
         let topic = Arc::clone(topic);
         let clock = Arc::clone(&self.context.clock);
@@ -244,7 +277,7 @@ impl PartitionRegistry {
         };
         let Some(assignment) = self.assignment(&known.topic, index) else { return };
 
-        let slot = self.open_partition(&known.topic, index, assignment, Attempt::Later).await;
+        let slot = self.open_partition(&known.topic, index, assignment, None, Attempt::Later).await;
         if slot.partition().is_some() {
             tracing::info!(topic = %known.topic.name, partition = %index, "the partition is open again");
         }

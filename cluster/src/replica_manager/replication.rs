@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::registry::PartitionRegistry;
-use super::session::Ready;
+use super::session::{Called, Ready};
 use crate::partition::Partition;
 use crate::peer::body::{BodyPart, PeerBody};
 use crate::peer::message::{self, PeerError, PeerRequest, PeerResponse, parse};
@@ -40,7 +40,7 @@ impl PartitionRegistry {
             return Err(PeerError::OldSession);
         }
         let session = self.sessions.get(follower, session).ok_or(PeerError::OldSession)?;
-        calls.into_iter().for_each(|(call, request)| session.add(call, request, self.find(&request)));
+        calls.into_iter().for_each(|(call, request)| session.add(call, request, self.called(&request)));
         session.wait().await;
         let mut results = Vec::new();
         let mut batches = Vec::new();
@@ -68,6 +68,22 @@ impl PartitionRegistry {
                 .unwrap_or((ReplicaResponse::Failed, None)),
             (response, ..) => (response.unwrap_or(ReplicaResponse::NotLeading), None),
         }
+    }
+
+    fn called(&self, request: &ReplicaRequest) -> Called {
+        if let Some(partition) = self.find(request) {
+            return Called::Open(partition);
+        }
+        if self.topics.load().contains_key(&request.topic) {
+            return Called::Missing;
+        }
+
+        let known = self.metadata.borrow().version;
+        let mut applied = self.version.subscribe();
+        Called::Opening(Box::pin(async move {
+            // An error means that the node has stopped.
+            let _ = applied.wait_for(|version| *version >= known).await;
+        }))
     }
 
     fn find(&self, request: &ReplicaRequest) -> Option<Arc<Partition>> {

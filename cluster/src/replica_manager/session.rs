@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tidegate_types::NodeId;
 use tokio::sync::watch;
@@ -12,6 +13,15 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::metadata::command::PartitionId;
 use crate::partition::{OnlineNode, Partition};
 use crate::peer::replication::{EXCHANGE_WAIT_MAX, ReplicaRequest, ReplicaResponse, SessionId};
+
+/// The partition of a call.
+pub(super) enum Called {
+    Open(Arc<Partition>),
+    /// The node is opening a new topic. The follower is told to call again when that is done; the repeated calls for
+    /// thousands of partitions would delay it.
+    Opening(BoxFuture<'static, ()>),
+    Missing,
+}
 
 /// A call that can be answered.
 #[derive(Debug)]
@@ -70,8 +80,8 @@ impl FetchSessions {
 }
 
 impl FetchSession {
-    /// Takes a call. `partition` is `None` if it is not open on this node.
-    pub(super) fn add(self: &Arc<Self>, call: u64, request: ReplicaRequest, partition: Option<Arc<Partition>>) {
+    /// Takes a call.
+    pub(super) fn add(self: &Arc<Self>, call: u64, request: ReplicaRequest, partition: Called) {
         let session = Arc::downgrade(self);
         let follower = OnlineNode { node: self.follower, online_since: self.id.online_since };
         let mut calls = self.calls.lock();
@@ -82,8 +92,14 @@ impl FetchSession {
         }
         let task = tokio::spawn(async move {
             let response = match partition {
-                Some(partition) => partition.wait_for_follower(follower, request.leader_epoch, request.call).await,
-                None => Some(ReplicaResponse::NotLeading),
+                Called::Open(partition) => {
+                    partition.wait_for_follower(follower, request.leader_epoch, request.call).await
+                }
+                Called::Opening(opened) => {
+                    opened.await;
+                    Some(ReplicaResponse::NotLeading)
+                }
+                Called::Missing => Some(ReplicaResponse::NotLeading),
             };
             if let Some(session) = session.upgrade() {
                 session.calls.lock().ready.push_back(Ready { call, request, response });

@@ -61,7 +61,7 @@ impl LeaderEpochs {
         write_atomically(io, &path, self.to_text().as_bytes()).map_err(Error::io("write", &path))
     }
 
-    fn to_text(&self) -> String {
+    pub(crate) fn to_text(&self) -> String {
         let lines: String = self.0.iter().map(|(epoch, start)| format!("{epoch} {start}\n")).collect();
         format!("0\n{}\n{lines}", self.0.len())
     }

@@ -32,8 +32,11 @@ pub(crate) fn partition_ids(io: &dyn Io, directory: &Path) -> Option<(TopicId, P
 /// Writes the topic id to a partition's directory.
 pub(crate) fn write_topic_id(io: &dyn Io, directory: &Path, topic: TopicId) -> Result<(), Error> {
     let path = directory.join(METADATA);
-    let text = format!("version: 0\ntopic_id: {}\n", URL_SAFE_NO_PAD.encode(topic.get().as_bytes()));
-    write_atomically(io, &path, text.as_bytes()).map_err(Error::io("write", &path))
+    write_atomically(io, &path, topic_id_text(topic).as_bytes()).map_err(Error::io("write", &path))
+}
+
+pub(crate) fn topic_id_text(topic: TopicId) -> String {
+    format!("version: 0\ntopic_id: {}\n", URL_SAFE_NO_PAD.encode(topic.get().as_bytes()))
 }
 
 pub(crate) fn parse_topic_id(bytes: &[u8]) -> Option<TopicId> {

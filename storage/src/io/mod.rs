@@ -7,15 +7,19 @@ use std::io::{self, IoSlice, IoSliceMut};
 use std::num::NonZeroU64;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 mod faulty;
+mod file_system;
+mod removed;
 
 #[cfg(test)]
 pub(crate) use faulty::SplitMix;
 pub use faulty::{Crash, Failure, FaultPlan, Faulty, Operation};
+pub use file_system::FileSystem;
+use file_system::RealFileSystem;
 
 /// A file system.
 pub trait Io: Send + Sync + Debug {
@@ -26,6 +30,8 @@ pub trait Io: Send + Sync + Debug {
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>>;
     /// Makes a directory's entries durable.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
+    /// The file system that holds `path`. Fails with [`io::ErrorKind::Unsupported`] if its sync is not reliable.
+    fn file_system(&self, path: &Path) -> io::Result<Box<dyn FileSystem>>;
     /// Creates a file for reading and writing. Fails if it exists.
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>>;
     /// A file's length in bytes. Fails with [`io::ErrorKind::NotFound`] if there is no such file.
@@ -159,9 +165,7 @@ pub fn read_exact_at(file: &dyn File, mut buf: &mut [u8], mut position: u64) -> 
 /// # Errors
 /// Errors of the system. The old or the new file then exists.
 pub fn write_atomically(io: &dyn Io, path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut name = path.as_os_str().to_owned();
-    name.push(".tmp");
-    let temporary = Path::new(&name);
+    let temporary = &temporary_of(path);
     match io.remove_file(temporary) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
@@ -179,12 +183,23 @@ pub fn write_atomically(io: &dyn Io, path: &Path, bytes: &[u8]) -> io::Result<()
     })
 }
 
+/// The name of a file while it is written. [`write_atomically`] replaces one that is left over.
+pub(crate) fn temporary_of(path: &Path) -> PathBuf {
+    path.with_added_extension("tmp")
+}
+
 /// The machine's file system. Only the process's own user can access the files that it creates.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct RealIo;
 
 #[derive(Debug)]
 struct RealFile(fs::File);
+
+impl Drop for RealFile {
+    fn drop(&mut self) {
+        removed::before_closing(&self.0);
+    }
+}
 
 #[derive(Debug)]
 struct RealLock(#[expect(dead_code, reason = "the lock lives as long as the open file")] fs::File);
@@ -211,8 +226,13 @@ impl Io for RealIo {
         fs::File::open(path)?.sync_all()
     }
 
+    fn file_system(&self, path: &Path) -> io::Result<Box<dyn FileSystem>> {
+        Ok(Box::new(RealFileSystem::of(path)?))
+    }
+
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         let file = fs::OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(path)?;
+        removed::share(&file);
         Ok(Arc::new(RealFile(file)))
     }
 
@@ -226,8 +246,7 @@ impl Io for RealIo {
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        let file = fs::OpenOptions::new().read(true).write(true).open(path)?;
-        Ok(Arc::new(RealFile(file)))
+        Ok(Arc::new(RealFile(removed::open(path)?)))
     }
 
     fn mode(&self, path: &Path) -> io::Result<u32> {
@@ -239,7 +258,7 @@ impl Io for RealIo {
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        fs::remove_file(path)
+        removed::remove(path)
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {

@@ -32,7 +32,7 @@ pub struct RemovedSegments {
     io: Arc<dyn Io>,
     directory: PathBuf,
     shared: Arc<SegmentList>,
-    /// Names, not open files: the space is free as soon as the names and the last reader are gone.
+    /// Names, not open files: an open file keeps its space.
     paths: Vec<PathBuf>,
 }
 

@@ -46,6 +46,7 @@ use crate::segment::cache::SegmentCache;
 use crate::segment::disk::{Disk, FreeSpaceGuard};
 use crate::segment::torn_tail::UNSYNCED_BYTES_MAX;
 
+pub(crate) mod creation;
 pub mod disk_pool;
 mod journal;
 pub(crate) mod removal;
@@ -233,12 +234,7 @@ impl Store {
             Durability::Fsync => Some(UNSYNCED_BYTES_MAX),
             Durability::Replicated => None,
         };
-        let checkpoints = LogCheckpoints {
-            recovery_point: CheckpointEntry::new(&self.recovery_points, tp),
-            high_watermark: CheckpointEntry::new(&self.high_watermarks, tp),
-            log_start: CheckpointEntry::new(&self.log_starts, tp),
-            first_dirty: CheckpointEntry::new(&self.first_dirty, tp),
-        };
+        let checkpoints = self.checkpoints_of(tp);
         let (mut log, mut report) =
             recovery::open(&self.disk, &directory, LogConfig::from(config), unsynced_bytes_max, checkpoints, now)?;
         log.set_key(key);
@@ -248,6 +244,15 @@ impl Store {
             tracing::error!(partition = %tp, log_end = %report.log_end, records = report.lost_records, "records that were readable are lost");
         }
         Ok((log, report))
+    }
+
+    fn checkpoints_of(&self, tp: &TopicPartition) -> LogCheckpoints {
+        LogCheckpoints {
+            recovery_point: CheckpointEntry::new(&self.recovery_points, tp),
+            high_watermark: CheckpointEntry::new(&self.high_watermarks, tp),
+            log_start: CheckpointEntry::new(&self.log_starts, tp),
+            first_dirty: CheckpointEntry::new(&self.first_dirty, tp),
+        }
     }
 
     /// Saves with one write that these logs exist. Otherwise each new log does that before its first append.

@@ -21,7 +21,7 @@ PARTITIONS = 16
 VALUE = "x" * 256
 # The first pattern that matches a function's name decides.
 LAYERS = {
-    "allocator": r"^_?mi_|alloc$|free$|^_int_|^__rust",
+    "allocator": r"^(_?mi_|_int_|__rust|(m|c|re)alloc$|free$)",
     "copying and clearing memory": r"^__mem",
     "HTTP: hyper, http, axum": r"^<?(hyper|http|axum|bytes|tower)",
     "tasks, channels, timers: tokio": r"^<?(tokio|mio|futures|parking_lot)",
@@ -56,6 +56,13 @@ def count(dump):
     return totals
 
 
+def clients(request_of, each):
+    def client(first):
+        return (request_of((first + sent) % PARTITIONS) for sent in range(each))
+
+    return [client(first) for first in range(64)]
+
+
 def measure(command, creations, request_of):
     """Returns the rows for one request. A server without `creations` prints its address."""
     with tempfile.TemporaryDirectory() as folder:
@@ -65,10 +72,9 @@ def measure(command, creations, request_of):
             try:
                 port = PORT if creations else int(server.stdout.readline().split(b":")[1])
                 create(port, creations)
-                clients = lambda each: [(request_of((n + i) % PARTITIONS) for i in range(each)) for n in range(64)]
-                load.run(port, clients(10))
+                load.run(port, clients(request_of, 10))
                 subprocess.run(["callgrind_control", "--zero", str(server.pid)], check=True, capture_output=True)
-                requests = len(load.run(port, clients(60)))
+                requests = len(load.run(port, clients(request_of, 60)))
                 subprocess.run(["callgrind_control", "--dump", str(server.pid)], check=True, capture_output=True)
             finally:
                 server.kill()

@@ -8,11 +8,13 @@ import argparse
 import csv
 import io
 import json
+import select
 import socket
 import statistics
 import subprocess
 import tempfile
 import time
+import urllib.error
 import urllib.parse
 import urllib.request
 import zipfile
@@ -23,6 +25,8 @@ from pathlib import Path
 
 PORT = 18380
 POLLS = 5_000
+# The allocator returns free memory after a second.
+PURGE_SECONDS = 3
 parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("program")
 parser.add_argument("baseline")
@@ -105,6 +109,8 @@ def groups(program):
     with started(program) as node:
         node.run("topic create read -p 4")
         node.run("bench produce --topic read --records 1000000 --record-bytes 100 --duration 5m --no-verify")
+        # The node's first group creates the topic of the offsets.
+        node.run("consume read --group first --limit 1")
         plain = seconds_of(node.run, "consume read")
         grouped = seconds_of(node.run, "consume read --group readers")
         return {"plain reading, s": plain, "reading as a group, s": grouped, "rate of the group to plain": plain / grouped}
@@ -121,18 +127,34 @@ def polls(program):
             head = f"POST /v1/{member}/poll HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json"
             requests.append(f"{head}\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
 
+        time.sleep(PURGE_SECONDS)
         before = node.resident_kibibytes()
+        answers = select.poll()
         for request in requests:
-            stack.enter_context(socket.create_connection(("127.0.0.1", PORT))).sendall(request)
-        # The allocator returns free memory after a second.
-        time.sleep(3)
+            connection = stack.enter_context(socket.create_connection(("127.0.0.1", PORT)))
+            connection.sendall(request)
+            answers.register(connection, select.POLLIN)
+        assert not answers.poll(PURGE_SECONDS * 1000), "a poll does not wait"
         return {"a waiting poll, KiB": (node.resident_kibibytes() - before) / POLLS}
+
+
+def write_once_open(node, path, seconds=120):
+    deadline = time.monotonic() + seconds
+    while True:
+        try:
+            return node.call(path, {"records": [{"value": "a"}]})
+        except urllib.error.HTTPError as error:
+            if error.code < 500 or time.monotonic() > deadline:
+                raise
+            time.sleep(0.05)
 
 
 def partitions(program):
     def create(node):
         node.run(f"topic create many -p {OPTIONS.partitions} -r 3 --timeout 10m")
-        node.run("cluster health --exit-when-healthy --timeout 10m")
+        # The creation waits only for one node. Each node leads one of three partitions in a row.
+        for partition in [0, 1, 2, *range(OPTIONS.partitions - 3, OPTIONS.partitions)]:
+            write_once_open(node, f"topics/many/partitions/{partition}/records")
 
     with started(program, nodes=3) as node:
         return {f"{OPTIONS.partitions} new partitions with three replicas, s": seconds_of(create, node)}

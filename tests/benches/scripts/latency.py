@@ -45,6 +45,16 @@ def run(client, port, rate, seconds):
     return [Window(*map(float, line.split())) for line in lines]
 
 
+@contextlib.contextmanager
+def node(program):
+    """A new node of Tidegate. Yields its folder."""
+    with contextlib.ExitStack() as stack:
+        folder = stack.enter_context(tempfile.TemporaryDirectory())
+        setting = "TIDEGATE_LOG_RETENTION_CHECK_INTERVAL_MS=5000"
+        start(stack, ["env", setting, program, "dev", "--nodes=1", f"--port={PORT}", "--data-dir", folder])
+        yield folder
+
+
 def stored_mebibytes(folder, topic):
     return sum(file.stat().st_size for file in Path(folder).rglob(f"{topic}-*/*.log")) >> 20
 
@@ -87,13 +97,13 @@ def main():
     results = {}
     command = java("-Xms1g", Path(__file__).with_name("FixedRate.java"))
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as client:
-        with contextlib.ExitStack() as stack:
-            folder = stack.enter_context(tempfile.TemporaryDirectory())
-            setting = "TIDEGATE_LOG_RETENTION_CHECK_INTERVAL_MS=5000"
-            start(stack, ["env", setting, options.program, "dev", "--nodes=1", f"--port={PORT}", "--data-dir", folder])
+        with node(options.program):
             # The first window warms the client up, and fills its buffer.
             _, *full = run(client, PORT + 20, 0, 3 * WINDOW_SECONDS)
             rate = round(median(window.records for window in full) / WINDOW_SECONDS / 2)
+
+        os.sync()
+        with node(options.program) as folder:
             run(client, PORT + 20, rate, WINDOW_SECONDS)
             results["Tidegate"] = run(client, PORT + 20, rate, options.minutes * 60)
             sizes = [stored_mebibytes(folder, topic) for topic in ["kept", "compacted"]]

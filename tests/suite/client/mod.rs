@@ -1,5 +1,6 @@
 //! The Rust client against real nodes.
 
+mod ahead;
 mod faults;
 mod groups;
 mod guide;

@@ -47,9 +47,7 @@ pub(super) async fn consume(
     let client = invocation.client()?;
     // Errors are reported before they are retried.
     let consumer = client.group_consumer(reading.group).topic(reading.topic).client_id("tidegate consume");
-    let consumer = consumer.filter(reading.filter).retry_timeout(Some(Duration::ZERO));
-    // A slow reader of the output blocks the thread that would send them.
-    let consumer = consumer.without_heartbeats();
+    let consumer = consumer.filter(reading.filter).retry_timeout(Some(Duration::ZERO)).fetch_ahead();
     let mut consumer = match reading.from {
         PositionArgument::Start => consumer.from_earliest().build(),
         PositionArgument::End => consumer.build(),

@@ -73,14 +73,18 @@ pub(crate) struct Arguments {
 
 pub(crate) fn run(arguments: &Arguments, invocation: &Invocation) -> Result<(), Failure> {
     let mut show = Show::new(record_format(&invocation.output, arguments.format.as_ref())?, &arguments.topic);
-    invocation.block_on_to_end(async {
-        if let Some(group) = &arguments.group {
-            let Arguments { topic, from, follow, limit, .. } = arguments;
-            let filter = arguments.filter.as_deref();
-            let reading = group::Reading { group, topic, filter, from: *from, follow: *follow, limit: *limit };
+    if let Some(group) = &arguments.group {
+        let Arguments { topic, from, follow, limit, .. } = arguments;
+        let filter = arguments.filter.as_deref();
+        let reading = group::Reading { group, topic, filter, from: *from, follow: *follow, limit: *limit };
+        // A slow reader of the output blocks this thread, and the member's heartbeats have to go on.
+        return invocation.block_on_with_worker(async {
             let result = group::consume(&reading, invocation, &mut show).await;
-            return finish(result, &mut show);
-        }
+            finish(result, &mut show)
+        });
+    }
+
+    invocation.block_on_to_end(async {
         let result = tokio::select! {
             result = consume(arguments, invocation, &mut show) => result,
             _ = tokio::signal::ctrl_c() => Err(Failure::Interrupted),

@@ -282,7 +282,19 @@ impl Invocation {
 
     /// Runs `work`, which handles signals itself.
     pub(crate) fn block_on_to_end<T>(&self, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        self.block_on_runtime(tokio::runtime::Builder::new_current_thread().enable_all().build()?, work)
+    }
+
+    /// As [`Invocation::block_on_to_end`], with a second thread for the tasks that `work` starts.
+    pub(crate) fn block_on_with_worker<T>(&self, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+        self.block_on_runtime(tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?, work)
+    }
+
+    fn block_on_runtime<T>(
+        &self,
+        runtime: tokio::runtime::Runtime,
+        work: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
         let result = runtime.block_on(async {
             match work.await {
                 Ok(value) => Ok(value),

@@ -38,6 +38,30 @@ async fn a_failed_deletion_is_no_loss_of_the_next_topic() {
     node.stop().await;
 }
 
+/// The logs of a large topic share their syncs. A file system that cannot do that gets a sync for each.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_topic_needs_few_syncs() {
+    const PARTITIONS: u32 = 300;
+    let kind = std::io::ErrorKind::Unsupported;
+    let unsupported = Failure { on: Some(Operation::SyncFileSystem), skip: 0, times: u64::MAX, kind };
+    for failures in [vec![], vec![unsupported]] {
+        let are_shared = failures.is_empty();
+        let node = Node::start(Faulty::new()).await;
+        node.disk.set_plan(FaultPlan { failures, ..FaultPlan::default() });
+        let name = TopicName::new("t").unwrap();
+        let new = NewTopic { name, partitions: Some(PARTITIONS), replication_factor: None, config: BTreeMap::new() };
+        let topic = node.gateway.create_topic(new).await.unwrap();
+        assert_eq!(node.disk.syncs() < u64::from(PARTITIONS), are_shared, "{} syncs", node.disk.syncs());
+
+        node.produce(&topic, &["a"]).await.unwrap();
+        let node = node.crash(Crash::LoseAll).await;
+        let topic = node.broker.topic("t").unwrap();
+        assert!(topic.partitions.iter().all(|partition| partition.leader.is_some()));
+        assert_eq!(node.read_all(&topic).await, ["a"]);
+        node.stop().await;
+    }
+}
+
 /// If the partitions of a new topic cannot be opened, the call fails with the cause and the topic is removed.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_that_cannot_be_opened_is_removed() {

@@ -38,6 +38,9 @@ impl Io for Busy {
     fn sync_dir(&self, path: &Path) -> std::io::Result<()> {
         self.disk.sync_dir(path)
     }
+    fn file_system(&self, path: &Path) -> std::io::Result<Box<dyn crate::io::FileSystem>> {
+        self.disk.file_system(path)
+    }
     fn create(&self, path: &Path) -> std::io::Result<Arc<dyn File>> {
         self.disk.create(path)
     }

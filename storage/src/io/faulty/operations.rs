@@ -9,11 +9,26 @@ use super::file::{FaultyFile, FaultyLock};
 use super::plan::Operation;
 use super::tree::{self, Node, ROOT};
 use super::{Faulty, Step, names, power_is_out};
-use crate::io::{DirEntry, DiskSpace, File, Io, Lock};
+use crate::io::{DirEntry, DiskSpace, File, FileSystem, Io, Lock};
 
 impl Faulty {
     fn handle(&self, inode: u64) -> Arc<dyn File> {
         Arc::new(FaultyFile { disk: self.clone(), inode })
+    }
+}
+
+impl FileSystem for Faulty {
+    fn sync(&self) -> io::Result<()> {
+        let mut state = self.state();
+        match state.step(Operation::SyncFileSystem)? {
+            Step::Done => {
+                state.tree.sync_all();
+                state.files.values_mut().for_each(Contents::sync);
+                Ok(())
+            }
+            Step::Cut => Err(power_is_out()),
+            Step::Failed(kind) => Err(kind.into()),
+        }
     }
 }
 
@@ -59,6 +74,10 @@ impl Io for Faulty {
             Step::Failed(kind) => return Err(kind.into()),
         }
         Ok(())
+    }
+
+    fn file_system(&self, _path: &Path) -> io::Result<Box<dyn FileSystem>> {
+        Ok(Box::new(self.clone()))
     }
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>> {

@@ -37,6 +37,7 @@ pub enum Operation {
     Write,
     Sync,
     SyncDirectory,
+    SyncFileSystem,
     SetLength,
     Create,
     Rename,

@@ -83,6 +83,12 @@ impl Tree {
         }
     }
 
+    pub(super) fn sync_all(&mut self) {
+        for change in self.pending.drain(..) {
+            change.apply(&mut self.durable);
+        }
+    }
+
     /// The state after the process was killed: the memory of the system has all changes.
     pub(super) fn killed(self) -> Self {
         let mut now = self.durable.clone();

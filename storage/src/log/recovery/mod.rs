@@ -63,7 +63,8 @@ pub(crate) fn open(
     let (mut bases, indexed) = segment_bases(io, directory)?;
     if bases.is_empty() {
         check_first_segment(None, &manifest, start, synced).map_err(corrupt)?;
-        return create(disk, directory, config, checkpoints, now);
+        let active = ActiveSegment::create(io, directory, Offset::ZERO, config.index_interval_bytes)?;
+        return Ok(empty(disk, directory, config, active, LeaderEpochs::default(), checkpoints, now));
     }
     remove_leftovers(io, directory, &mut bases, start)?;
     rewrite_suspect(disk, directory, &bases)?;
@@ -109,18 +110,18 @@ pub(crate) fn open(
     Ok((log, report))
 }
 
-/// Creates the first segment of an empty log.
-fn create(
+/// A log without records. Its segment and its epochs are on the disk.
+pub(crate) fn empty(
     disk: &Disk,
     directory: &Path,
     config: LogConfig,
+    active: ActiveSegment,
+    epochs: LeaderEpochs,
     checkpoints: LogCheckpoints,
     now: Moment,
-) -> Result<(PartitionLog, RecoveryReport), Error> {
-    let active = ActiveSegment::create(disk.io.as_ref(), directory, Offset::ZERO, config.index_interval_bytes)?;
+) -> (PartitionLog, RecoveryReport) {
     let log_start = Offset::ZERO;
     let log_end = Offset::ZERO;
-    let epochs = LeaderEpochs::default();
     let recovered =
         Recovered { sealed: Vec::new(), active, manifest: Vec::new(), active_entry: None, epochs, log_start, log_end };
     let log = PartitionLog::new(disk.clone(), directory.to_owned(), config, recovered, checkpoints, now);
@@ -134,7 +135,7 @@ fn create(
         log_start,
         log_end,
     };
-    Ok((log, report))
+    (log, report)
 }
 
 /// The leader epochs of the offsets `log`: those that were `read` from its batches, or else the stored ones.

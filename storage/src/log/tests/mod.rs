@@ -20,6 +20,7 @@ use crate::reader::{ReadMode, ReadResult};
 use crate::{RecoveryReport, Store};
 
 mod arrivals;
+mod creation;
 mod detached;
 mod journal;
 mod located;
