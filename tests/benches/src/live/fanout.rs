@@ -17,7 +17,7 @@ use crate::steady::warm_up;
 
 const RECORD_BYTES: usize = 1_024;
 const SPAN: Duration = Duration::from_secs(2);
-const ROUNDS: usize = 3;
+const ROUNDS: usize = 5;
 /// Without a rate: records in one publication, and how far the publisher may be ahead of the average subscriber.
 const BURST: usize = 100;
 const AHEAD: u64 = 500;
@@ -189,11 +189,11 @@ pub(crate) async fn compare(rate: Option<u32>) -> anyhow::Result<()> {
         }
         for (kind, rounds) in kinds.iter().zip(&results) {
             let [rate, cpu, p50, p99] = [0, 1, 2, 3].map(|figure| median(rounds.iter().map(|round| round[figure])));
-            let ratio = median(results[0].iter().zip(rounds).map(|(ours, theirs)| ours[0] / theirs[0]));
-            println!(
-                "| {subscribers} | {kind:?} | {:.0} k | {cpu:.2} | {p50:.2} | {p99:.1} | {ratio:.2} |",
-                rate / 1e3
-            );
+            let ratios = || results[0].iter().zip(rounds).map(|(ours, theirs)| ours[0] / theirs[0]);
+            let least = ratios().fold(f64::INFINITY, f64::min);
+            let most = ratios().fold(0.0, f64::max);
+            let ratio = format!("{:.2} ({least:.2} to {most:.2})", median(ratios()));
+            println!("| {subscribers} | {kind:?} | {:.0} k | {cpu:.2} | {p50:.2} | {p99:.1} | {ratio} |", rate / 1e3);
         }
     }
     Ok(())
