@@ -25,7 +25,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::continuity::lacks_records;
 use super::kept_records::{LastEpochs, count_truncation};
-use super::link::{Interrupted, Link, Received};
+use super::link::{Interrupted, Link, Received, Turn};
 use crate::error::Error;
 use crate::faults::FaultKind;
 use crate::metadata::evidence::LogTip;
@@ -184,9 +184,7 @@ impl Follower {
         self.truncate().await?;
         self.partition()?.reporter.clear(FaultKind::ReplicaDiverged);
         self.tell(Message::Interrupted(None)).await?;
-        if !std::mem::replace(has_begun, true) {
-            self.partition().map(|partition| partition.context.links.turn(partition.id()))?.await;
-        }
+        let mut turn = if *has_begun { None } else { self.take_turn().await? };
 
         let mut known = KnownOffsets::default();
         let mut lacks_producers = self.partition()?.is_out_of_sync();
@@ -198,14 +196,26 @@ impl Follower {
             }
 
             let is_full = self.partition()?.reporter.is_disk_full();
-            let has_skipped =
-                self.fetch(&mut known, if is_full { Some(Trouble::DiskFull) } else { trouble.take() }).await?;
+            let reported = if is_full { Some(Trouble::DiskFull) } else { trouble.take() };
+            let has_skipped = self.fetch(&mut known, reported, &mut turn).await?;
             lacks_producers |= has_skipped;
+            *has_begun = turn.is_none();
             *backoff = BACKOFF_MIN;
             if is_full {
                 tokio::time::sleep(BACKOFF_MAX).await;
             }
         }
+    }
+
+    /// Waits until a throttled replica may begin. One that lacks no record takes no turn, because its fetch may wait at
+    /// the leader.
+    async fn take_turn(&self) -> Result<Option<Turn>, FollowError> {
+        let turn = self.partition().map(|partition| partition.context.links.turn(partition.id()))?;
+        let Some(turn) = turn else { return Ok(None) };
+
+        let (_, leader_end) = self.epoch_end(self.epoch).await?;
+        let is_behind = self.partition()?.offsets().log_end < leader_end;
+        Ok(if is_behind { Some(turn.await) } else { None })
     }
 
     /// Removes the records that the leader does not have.
@@ -259,8 +269,14 @@ impl Follower {
         if is_taken { Ok(()) } else { Err(FollowError::NotLeading) }
     }
 
-    /// Copies the next batches. Returns whether the log has skipped offsets.
-    async fn fetch(&self, known: &mut KnownOffsets, trouble: Option<Trouble>) -> Result<bool, FollowError> {
+    /// Copies the next batches. Returns whether the log has skipped offsets. The turn ends when the throttle has
+    /// counted the batches.
+    async fn fetch(
+        &self,
+        known: &mut KnownOffsets,
+        trouble: Option<Trouble>,
+        turn: &mut Option<Turn>,
+    ) -> Result<bool, FollowError> {
         let PartitionOffsets { log_end, synced_end, role, .. } = self.partition()?.offsets();
         // The log may have the records of a later epoch, which this leader must not count.
         if role.epoch() != Some(self.epoch) {
@@ -310,6 +326,7 @@ impl Follower {
         // The leader may wait for a replica that has reached the high watermark.
         let old_bytes = if log_end < high_watermark { bytes } else { 0 };
         let pause = self.partition().map(|partition| partition.context.links.throttle(partition.id(), old_bytes))?;
+        *turn = None;
         pause.await;
         Ok(has_gaps)
     }

@@ -12,7 +12,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use tidegate_types::{NodeId, TopicPartition};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
+use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -30,8 +30,6 @@ const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10).saturating_add(EXCHAN
 const SESSION_PAUSE: Duration = Duration::from_millis(50);
 /// The most bytes of a node that are received and not yet written. It is more than the largest batch.
 const RECEIVED_BYTES_MAX: u32 = 64 << 20;
-/// The least time between the first fetches of two throttled replicas. The bytes of the earlier one arrive in it.
-const FIRST_FETCH_PAUSE: Duration = Duration::from_millis(10);
 
 /// The session of a call has ended without its result.
 #[derive(Debug, thiserror::Error)]
@@ -92,7 +90,14 @@ struct Pace {
     /// When the bytes so far are paid for.
     until: Mutex<Instant>,
     /// The replicas that have not begun wait for it in turn.
-    first_fetch: tokio::sync::Mutex<()>,
+    first_fetch: Arc<tokio::sync::Mutex<()>>,
+}
+
+/// Lets one replica of a throttled reassignment get its first batches. Drop it when they count for the throttle.
+#[derive(Debug)]
+pub(super) struct Turn {
+    _first_fetch: OwnedMutexGuard<()>,
+    _pace: Arc<Pace>,
 }
 
 #[derive(Debug)]
@@ -133,17 +138,16 @@ impl Links {
         self.links.lock().entry(leader).or_insert_with(start).link.clone()
     }
 
-    /// The pause before the first fetch of a throttled replica. Without it, all replicas of a reassignment would get
-    /// their first batches at once, whatever the throttle.
-    pub(super) fn turn(&self, id: &TopicPartition) -> impl Future<Output = ()> + use<> {
-        let throttled = self.pace_of(id);
-        async move {
-            let Some((pace, _)) = throttled else { return };
-            let _turn = pace.first_fetch.lock().await;
-            sleep(FIRST_FETCH_PAUSE).await;
+    /// The wait before the first fetch of a replica; `None` if it has no throttle. Without the wait, all replicas of a
+    /// reassignment would get their first batches at once.
+    pub(super) fn turn(&self, id: &TopicPartition) -> Option<impl Future<Output = Turn> + use<>> {
+        let (pace, _) = self.pace_of(id)?;
+        Some(async move {
+            let first_fetch = Arc::clone(&pace.first_fetch).lock_owned().await;
             let until = *pace.until.lock();
             sleep_until(until).await;
-        }
+            Turn { _first_fetch: first_fetch, _pace: pace }
+        })
     }
 
     /// The pause after `bytes` of a throttled replica were copied.
@@ -171,7 +175,7 @@ impl Links {
         let now = Instant::now();
         let mut paces = self.paces.lock();
         paces.retain(|_, pace| Arc::strong_count(pace) > 1 || *pace.until.lock() > now);
-        let new = || Arc::new(Pace { until: Mutex::new(now), first_fetch: tokio::sync::Mutex::default() });
+        let new = || Arc::new(Pace { until: Mutex::new(now), first_fetch: Arc::default() });
         Some((Arc::clone(paces.entry(moving.reassignment).or_insert_with(new)), rate))
     }
 }
