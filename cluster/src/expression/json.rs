@@ -1,84 +1,147 @@
 //! Reads a record's value for an expression. Most of the time goes into building the fields, so it builds only those
-//! that the expression names.
+//! that the expression names. The others are checked like them.
 
 use std::collections::HashMap;
 
 use cel::Value;
-use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, Visitor};
+use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
 /// The value, or only the `fields` of an object. `None` if the bytes are no JSON.
 pub(super) fn read(bytes: &[u8], fields: Option<&[String]>) -> Option<Value> {
-    let text = std::str::from_utf8(bytes).ok()?;
-    let Some(fields) = fields.filter(|_| text.trim_ascii_start().starts_with('{')) else {
-        return serde_json::from_str(text).ok().map(from_json);
-    };
-    let mut reader = serde_json::Deserializer::from_str(text);
-    let object = reader.deserialize_map(Object(fields)).ok()?;
-    reader.end().ok().map(|()| object)
+    let mut reader = serde_json::Deserializer::from_str(std::str::from_utf8(bytes).ok()?);
+    let value = fields.map_or(Wanted::All, Wanted::Fields).deserialize(&mut reader).ok()?;
+    reader.end().ok().map(|()| value)
 }
 
-/// Reads these fields of an object.
-struct Object<'a>(&'a [String]);
+/// What is built of a value.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Wanted<'a> {
+    All,
+    /// These fields of an object, and all of another value.
+    Fields(&'a [String]),
+    /// The result has no meaning.
+    Nothing,
+}
 
-impl<'de> Visitor<'de> for Object<'_> {
+impl<'de> DeserializeSeed<'de> for Wanted<'_> {
+    type Value = Value;
+
+    fn deserialize<D: Deserializer<'de>>(self, reader: D) -> Result<Value, D::Error> {
+        reader.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for Wanted<'_> {
     type Value = Value;
 
     fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("an object")
+        f.write_str("JSON")
+    }
+
+    fn visit_unit<E: Error>(self) -> Result<Value, E> {
+        Ok(Value::Null)
+    }
+
+    fn visit_bool<E: Error>(self, flag: bool) -> Result<Value, E> {
+        Ok(Value::Bool(flag))
+    }
+
+    fn visit_i64<E: Error>(self, number: i64) -> Result<Value, E> {
+        Ok(Value::Int(number))
+    }
+
+    /// Whole numbers become `int`, like the literals of an expression. With `uint`, `value.n + 1` would be an error.
+    fn visit_u64<E: Error>(self, number: u64) -> Result<Value, E> {
+        Ok(i64::try_from(number).map_or(Value::UInt(number), Value::Int))
+    }
+
+    fn visit_f64<E: Error>(self, number: f64) -> Result<Value, E> {
+        Ok(Value::Float(number))
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<Value, E> {
+        Ok(if self == Self::Nothing { Value::Null } else { text.into() })
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Value, A::Error> {
+        if self == Self::Nothing {
+            while list.next_element_seed(self)?.is_some() {}
+            return Ok(Value::Null);
+        }
+
+        let mut items = Vec::new();
+        while let Some(item) = list.next_element_seed(Self::All)? {
+            items.push(item);
+        }
+        Ok(items.into())
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<Value, A::Error> {
         let mut fields = HashMap::new();
-        while let Some(wanted) = object.next_key_seed(Name(self.0))? {
+        while let Some(wanted) = object.next_key_seed(Name(self))? {
             match wanted {
-                Some(name) => drop(fields.insert(name, from_json(object.next_value()?))),
-                None => drop(object.next_value::<IgnoredAny>()?),
+                Some(name) => drop(fields.insert(name, object.next_value_seed(Self::All)?)),
+                None => drop(object.next_value_seed(Self::Nothing)?),
             }
         }
-        Ok(fields.into())
+        Ok(if self == Self::Nothing { Value::Null } else { fields.into() })
     }
 }
 
-/// Finds the name of a field among these.
-struct Name<'a>(&'a [String]);
+/// Reads the name of a field; `None` if the field is not wanted.
+struct Name<'a>(Wanted<'a>);
 
-impl<'de, 'a> DeserializeSeed<'de> for Name<'a> {
-    type Value = Option<&'a str>;
+impl<'de> DeserializeSeed<'de> for Name<'_> {
+    type Value = Option<String>;
 
     fn deserialize<D: Deserializer<'de>>(self, reader: D) -> Result<Self::Value, D::Error> {
         reader.deserialize_str(self)
     }
 }
 
-impl<'a> Visitor<'_> for Name<'a> {
-    type Value = Option<&'a str>;
+impl Visitor<'_> for Name<'_> {
+    type Value = Option<String>;
 
     fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("a name")
     }
 
     fn visit_str<E: Error>(self, name: &str) -> Result<Self::Value, E> {
-        Ok(self.0.iter().map(String::as_str).find(|wanted| *wanted == name))
+        let is_wanted = match self.0 {
+            Wanted::All => true,
+            Wanted::Fields(fields) => fields.iter().any(|field| field == name),
+            Wanted::Nothing => false,
+        };
+        Ok(is_wanted.then(|| name.to_owned()))
     }
 }
 
-/// Whole numbers become `int`, like the literals of an expression. `cel::to_value` makes the positive ones `uint`, and
-/// then `value.n + 1` is an error.
-fn from_json(json: serde_json::Value) -> Value {
-    use serde_json::Value as Json;
-    match json {
-        Json::Null => Value::Null,
-        Json::Bool(flag) => Value::Bool(flag),
-        Json::Number(n) => n
-            .as_i64()
-            .map(Value::Int)
-            .or(n.as_u64().map(Value::UInt))
-            .or(n.as_f64().map(Value::Float))
-            .unwrap_or(Value::Null),
-        Json::String(text) => text.into(),
-        Json::Array(items) => items.into_iter().map(from_json).collect::<Vec<_>>().into(),
-        Json::Object(fields) => {
-            fields.into_iter().map(|(name, value)| (name, from_json(value))).collect::<HashMap<_, _>>().into()
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Otherwise one more condition could add a match.
+    #[test]
+    fn other_fields_decide_alike_whether_a_value_is_json() {
+        let nested = |levels| "[".repeat(levels) + &"]".repeat(levels);
+        let cases = [(r#""\ud83d""#, false), ("1e999", false), (&nested(127), false), (&nested(126), true)];
+        for (other, is_json) in cases {
+            let text = format!(r#"{{"a":1,"other":{other}}}"#);
+            let results = [None, Some(&["a".to_owned()][..])].map(|fields| read(text.as_bytes(), fields).is_some());
+            assert_eq!(results, [is_json; 2], "{text}");
+        }
+    }
+
+    /// `serde_json::Value` gives a meaning to this name.
+    #[test]
+    fn no_name_is_special() {
+        let name = "$serde_json::private::RawValue";
+        let inner = Value::from(HashMap::from([(name, Value::from("1"))]));
+        let expected = Value::from(HashMap::from([("a", inner)]));
+
+        let text = format!(r#"{{"a":{{"{name}":"1"}}}}"#);
+        for fields in [None, Some(&["a".to_owned()][..])] {
+            assert_eq!(read(text.as_bytes(), fields).as_ref(), Some(&expected));
         }
     }
 }
