@@ -182,6 +182,17 @@ export const overHttp: Cases = {
     await live.close();
   },
 
+  async 'http: a short last attempt hides no error'(fixture) {
+    let attempts = 0;
+    const refuseOnce: Options['fetch'] = (_, init) =>
+      new Promise((_, reject) => {
+        if (attempts++ === 0) reject(new Error('refused'));
+        init?.signal?.addEventListener('abort', () => reject(init.signal?.reason));
+      });
+    const tg = client(fixture, { timeoutMs: 1_000, fetch: refuseOnce });
+    equal((await fails(tg.api.getTopic({ path: { topic: fixture.topic } }), 'unreachable')).mayHaveEffect, true);
+  },
+
   async 'http: the node serves the client as one module'({ topic, setup }) {
     const code = await (await fetch(`${setup.url}/tidegate.js`)).arrayBuffer();
     const packed = await new Response(new Blob([code]).stream().pipeThrough(new CompressionStream('gzip'))).arrayBuffer();

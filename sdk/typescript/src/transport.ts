@@ -22,6 +22,8 @@ type Call = CallOptions & { path?: Record<string, string | number>; query?: Reco
 
 /** The time that a server has to answer, after the wait that the request asks for. */
 const ANSWER_MS = 35_000;
+/** If a last attempt has less time than this, its timeout says less than the error before it. */
+const SHORT_ATTEMPT_MS = 1_000;
 /** The address may later belong to a new cluster, which would never reach an old metadata version. */
 const VERSION_MS = 10_000;
 /** The errors of Node after which nothing was sent. A browser does not tell. */
@@ -49,8 +51,10 @@ export async function send(settings: Settings, operation: Operation, call: Call 
   // Timers stand still while a computer sleeps, but the node forgets the key. So this is the wall clock.
   const end = Date.now() + settings.timeoutMs + waitMs;
   let isUnclear = false;
+  let earlier: TidegateError | undefined;
   for (let failures = 0; ; failures++) {
     signal.throwIfAborted();
+    const isShort = end - Date.now() < SHORT_ATTEMPT_MS;
     try {
       const limitMs = Math.min(end - Date.now(), (call.answerMs ?? ANSWER_MS) + waitMs);
       return await attempt(settings, operation, { ...call, signal }, target, request, limitMs);
@@ -59,6 +63,8 @@ export async function send(settings: Settings, operation: Operation, call: Call 
       if (isUnclear && method === 'DELETE' && error instanceof ProblemError && error.problem.status === 404) return undefined;
       if (error instanceof TidegateError) error.mayHaveEffect = isUnclear ||= error.mayHaveEffect;
       if (!isRetryable(error) || (retry === 'never' && isUnclear) || settings.retries === false) throw error;
+      if (earlier && isShort && error.code === 'timeout') throw Object.assign(earlier, { mayHaveEffect: isUnclear });
+      earlier = error;
 
       const pause = pauseMs(settings, error, failures);
       if (Date.now() + pause >= end) throw error;

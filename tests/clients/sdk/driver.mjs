@@ -17,7 +17,7 @@ const wrongUses = {
   'invalid-filter': () => tg.consume(name, { group: `${name}-invalid`, filter: 'value >' }).next(),
   'missing-queue': () => tg.work('missing', say).done,
   'wrong-token': () => new Tidegate(servers, { token: 'tg_wrong' }).api.getTopic({ path }),
-  'no-server': () => new Tidegate('127.0.0.1:9', { timeoutMs: 300 }).api.getTopic({ path }),
+  'no-server': () => new Tidegate('127.0.0.1:9', { timeoutMs: 1_000 }).api.getTopic({ path }),
 };
 for (const [what, use] of Object.entries(wrongUses)) await use().catch((error) => say('refused', what, error.code));
 
