@@ -247,6 +247,33 @@ async fn the_command_leaves() {
     }
 }
 
+/// A signal ends the command after the present poll, although a slow reader lets it fetch each poll ahead.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_command_stops_behind_a_slow_reader() {
+    const RECORDS: usize = 100_000;
+    const BEFORE_SIGNAL: usize = 18_000;
+    /// The records in a poll of 1 MiB and in the pipe.
+    const AFTER_SIGNAL_MAX: usize = 11_500;
+    let site = Site::new();
+    site.topic("t", 1).await;
+    site.run(&["produce", "t"], format!("{}\n", "x".repeat(100)).repeat(RECORDS)).ok();
+
+    for group in ["a", "b", "c", "d"] {
+        let mut child = site.command(&["consume", "t", "-g", group, "--follow"]).spawn().unwrap();
+        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap);
+        assert_eq!(lines.by_ref().take(BEFORE_SIGNAL).count(), BEFORE_SIGNAL);
+        kill_process(Pid::from_child(&child), Signal::TERM).unwrap();
+        // The reader is slow.
+        std::thread::sleep(Duration::from_millis(500));
+
+        let after_signal = lines.count();
+        assert_eq!(end(child).code, Some(143));
+        assert!(after_signal <= AFTER_SIGNAL_MAX, "{after_signal} records were written after the signal");
+        let lag = site.client.describe_group(group).await.unwrap().lag_records;
+        assert_eq!(lag, (RECORDS - BEFORE_SIGNAL - after_signal) as u64);
+    }
+}
+
 /// Begins each partition at offset 3, and commits before it gives partitions up.
 #[derive(Default)]
 struct Listener(Vec<(&'static str, usize)>);

@@ -58,8 +58,9 @@ pub(super) async fn consume(
         }
     };
     let result = tokio::select! {
-        result = copy(&client, &mut consumer, reading, invocation, show) => result,
+        biased;
         signal = signals.next() => Err(signal.failure()),
+        result = copy(&client, &mut consumer, reading, invocation, show) => result,
     };
     let left = tokio::select! {
         left = leave(consumer, &result) => left,
@@ -111,6 +112,9 @@ async fn copy(
         if left == Some(0) {
             return Ok(());
         }
+
+        // A poll that was fetched ahead may return without waiting, so a signal needs this chance.
+        tokio::task::yield_now().await;
         consumer.limit_records(left);
         let before = consumer.positions().to_vec();
         let wait = match (reading.follow, before.is_empty()) {
