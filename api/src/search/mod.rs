@@ -64,6 +64,8 @@ pub(crate) struct Search {
     read_bytes: usize,
     limit: usize,
     merge: Merge,
+    /// Whether records were deleted before the search got to them.
+    is_overtaken: bool,
 }
 
 impl Search {
@@ -116,6 +118,7 @@ impl Search {
             read_bytes: (READ_BYTES / count).clamp(16 << 10, 512 << 10),
             limit,
             logs,
+            is_overtaken: false,
         })
     }
 
@@ -155,6 +158,12 @@ impl Search {
         Ok(Page { records, permit, stop })
     }
 
+    /// Whether records between those of the pages may be missing, because they were deleted meanwhile. A backward
+    /// search only ends earlier then.
+    pub(crate) fn has_hole(&self) -> bool {
+        self.is_overtaken && self.scanner.conditions.order == Order::Oldest
+    }
+
     /// The offsets that no page has covered yet, and what the filter has seen in the others.
     pub(crate) fn rest(&self) -> (Vec<(PartitionIndex, Range<Offset>)>, Tally) {
         let (ranges, tally) = self.merge.rest();
@@ -184,7 +193,9 @@ impl Search {
         // `offsets`.
         let mut start = if is_forwards { offsets.start } else { offsets.end.saturating_sub(*span).max(offsets.start) };
         loop {
-            start = start.max(log.readable()?.start);
+            let log_start = log.readable()?.start;
+            self.is_overtaken |= start < log_start;
+            start = start.max(log_start);
             if start >= offsets.end {
                 return Ok((Bytes::new(), offsets));
             }
@@ -207,7 +218,7 @@ impl Search {
     }
 
     /// Reads and encodes `hits`, each at its place. Records that were deleted since the scan are left out.
-    async fn encode(&self, mut hits: Vec<PageRecord>, layout: Layout) -> Result<(Vec<u8>, Permit), ApiError> {
+    async fn encode(&mut self, mut hits: Vec<PageRecord>, layout: Layout) -> Result<(Vec<u8>, Permit), ApiError> {
         let mut encoder =
             PageEncoder::new(layout, self.topic.config.value_encoding, hits.len(), self.gateway.in_flight())?;
         hits.sort_unstable();
@@ -217,6 +228,7 @@ impl Search {
             while let [first, later @ ..] = unread {
                 let Some((batches, next)) = log.read(first.offset, self.read_bytes.min(unread.len() << 10)).await?
                 else {
+                    self.is_overtaken = true;
                     unread = later;
                     continue;
                 };

@@ -161,3 +161,25 @@ async fn a_failed_export_is_an_error() {
     site.call("DELETE", "/v1/topics/t", &json!({}));
     assert!(response.bytes().await.is_err());
 }
+
+/// An export that a trim overtakes would have a hole. If the newest record comes first, it only ends earlier.
+#[tokio::test]
+async fn an_export_has_no_hole() {
+    for (order, is_complete) in [("oldest", false), ("newest", true)] {
+        let site = Site::new(1);
+        (0..60).for_each(|_| site.produce([json!({"text": "x".repeat(900_000)})]));
+        let url = format!("{}/v1/topics/t/export.ndjson?order={order}", site.node.url());
+        let mut response = http::library().build().unwrap().get(url).send().await.unwrap();
+
+        site.call("POST", "/v1/topics/t/partitions/0/trim", &json!({"before_offset": 58}));
+        let mut received = Vec::new();
+        let has_ended = loop {
+            match response.chunk().await {
+                Ok(Some(chunk)) => received.extend(chunk),
+                ended => break ended.is_ok(),
+            }
+        };
+        let has_last_records = String::from_utf8(received).unwrap().contains(r#""offset":58"#);
+        assert_eq!((has_ended, has_last_records), (is_complete, is_complete), "{order}");
+    }
+}

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use serde::Deserialize;
 use tidegate_cluster::Isolation;
-use tidegate_types::Timestamp;
+use tidegate_types::{ErrorCode, Timestamp};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -127,6 +127,10 @@ async fn export(state: ApiState, path: TopicPath, query: ExportQuery, layout: La
 async fn next_page(state: &ApiState, search: &mut Search, layout: Layout) -> Result<(Bytes, Stop), ApiError> {
     let caller = state.gateway()?;
     let page = search.page(layout).await?;
+    if search.has_hole() {
+        return Err(ApiError::new(ErrorCode::OffsetOutOfRange, "records were deleted before they were exported"));
+    }
+
     let permit = admit_message(caller, page.records.len(), Version::HTTP_2)?;
     Ok((counted(page.records, permit.into()), page.stop))
 }
