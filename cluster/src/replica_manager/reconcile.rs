@@ -13,7 +13,7 @@ use tidegate_types::{PartitionIndex, TopicPartition};
 use tokio::task::JoinHandle;
 
 use super::registry::{OpenTopic, OpenTopics, PartitionRegistry, Slot};
-use super::removal::{remove_now, remove_slowly};
+use super::removal::remove_slowly;
 use crate::error::Error;
 use crate::faults::FaultKind;
 use crate::metadata::command::PartitionId;
@@ -21,8 +21,8 @@ use crate::metadata::image::{Topic, VersionedImage};
 use crate::partition::{Assignment, Partition, RoleChange};
 use crate::stored::blocking;
 
-/// The logs that a running node creates at a time. They wait for syncs, and need little processor time.
-const CREATIONS_MAX: usize = 32;
+/// The logs that a running node creates or closes at a time. They wait for syncs, and need little processor time.
+const AT_ONCE_MAX: usize = 32;
 /// So many new logs of a topic are worth syncs of the whole file system.
 const CREATED_TOGETHER_MIN: usize = 256;
 
@@ -57,10 +57,11 @@ impl PartitionRegistry {
             before.iter().map(|(id, open)| (*id, Arc::clone(open))).partition(|(_, open)| exists(open));
         if !deleted.is_empty() {
             // Deleted topics leave the map first, because no request may find a log that is being removed. They are
-            // removed before any partition is opened, because a new topic of the same name uses the same directories.
+            // renamed before any partition is opened, because a new topic of the same name uses the same directories.
             self.topics.store(Arc::new(kept));
             for open in deleted.values() {
-                remove_now(self.retire_partitions(&open.topic, &open.slots).await).await;
+                let retired = self.retire_partitions(&open.topic, &open.slots).await;
+                self.deletions.begin(open.topic.id, retired);
                 self.faults.forget(open.topic.id);
                 self.context.counts.forget(&open.topic.name);
             }
@@ -115,7 +116,7 @@ impl PartitionRegistry {
                 let log = created.remove(&index);
                 async move { (index, self.open_partition(topic, index, assignment, log, Attempt::First).await) }
             })
-            .buffer_unordered(if is_starting { self.config.recovery_threads.max(1) } else { CREATIONS_MAX });
+            .buffer_unordered(if is_starting { self.config.recovery_threads.max(1) } else { AT_ONCE_MAX });
         let mut opened = Vec::new();
         while let Some((index, slot)) = opening.next().await {
             opened.extend(slot.partition().map(|partition| partition.id().clone()));
@@ -306,10 +307,12 @@ impl PartitionRegistry {
     async fn retire_partitions(&self, topic: &Topic, slots: &HashMap<PartitionIndex, Slot>) -> Vec<RetiredLog> {
         let ids: Vec<_> =
             slots.keys().map(|index| TopicPartition { topic: topic.name.clone(), partition: *index }).collect();
-        for partition in slots.values().filter_map(Slot::partition) {
-            // A failed last sync does not matter, since the log is removed.
-            let _ = partition.close().await;
-        }
+        let open = Vec::from_iter(slots.values().filter_map(Slot::partition).cloned());
+        // A failed last sync does not matter, since the log is removed.
+        stream::iter(open)
+            .for_each_concurrent(AT_ONCE_MAX, |partition| async move { drop(partition.close().await) })
+            .await;
+
         for id in &ids {
             self.faults.reporter(topic.id, id.clone()).clear_all();
         }
@@ -329,18 +332,12 @@ impl PartitionRegistry {
                 return Vec::new();
             }
         }
-        let mut retired = Vec::new();
-        for id in ids {
-            let store = Arc::clone(&self.store);
-            let path = id.clone();
-            match blocking(move || store.retire_log(&path)).await {
-                Ok(log) => retired.extend(log),
-                Err(error) => {
-                    tracing::warn!(partition = %id, %error, "its files were not removed; the next start removes or reports them")
-                }
-            }
-        }
-        retired
+
+        let store = Arc::clone(&self.store);
+        blocking(move || store.retire_logs(&ids)).await.unwrap_or_else(|error| {
+            tracing::warn!(%error, "the files of partitions were not removed; the next start removes or reports them");
+            Vec::new()
+        })
     }
 
     /// Removes the checkpoint entries of removed partitions. With `empty_logs`, their logs are emptied first.

@@ -18,6 +18,7 @@ use tokio::sync::{Mutex, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::removal::Deletions;
 use super::session::FetchSessions;
 use crate::admission::Admission;
 use crate::config::BrokerConfig;
@@ -98,6 +99,7 @@ pub(crate) struct PartitionRegistry {
     pub(super) changing: Mutex<()>,
     /// Held while the files of moved replicas are removed.
     pub(super) removing: Arc<Mutex<()>>,
+    pub(crate) deletions: Deletions,
     /// The metadata version that `topics` corresponds to.
     pub(super) version: watch::Sender<u64>,
     /// Partitions that the node's start has still to open.
@@ -172,6 +174,7 @@ impl PartitionRegistry {
             topics: ArcSwap::default(),
             changing: Mutex::new(()),
             removing: Arc::default(),
+            deletions: Deletions::default(),
             version: watch::channel(0).0,
             unopened: AtomicUsize::new(0),
             planned: parking_lot::Mutex::default(),

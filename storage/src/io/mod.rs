@@ -20,6 +20,7 @@ pub(crate) use faulty::SplitMix;
 pub use faulty::{Crash, Failure, FaultPlan, Faulty, Operation};
 pub use file_system::FileSystem;
 use file_system::RealFileSystem;
+use removed::Handle;
 
 /// A file system.
 pub trait Io: Send + Sync + Debug {
@@ -193,15 +194,6 @@ pub(crate) fn temporary_of(path: &Path) -> PathBuf {
 pub struct RealIo;
 
 #[derive(Debug)]
-struct RealFile(fs::File);
-
-impl Drop for RealFile {
-    fn drop(&mut self) {
-        removed::before_closing(&self.0);
-    }
-}
-
-#[derive(Debug)]
 struct RealLock(#[expect(dead_code, reason = "the lock lives as long as the open file")] fs::File);
 
 impl Lock for RealLock {}
@@ -232,8 +224,7 @@ impl Io for RealIo {
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         let file = fs::OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(path)?;
-        removed::share(&file);
-        Ok(Arc::new(RealFile(file)))
+        Ok(Arc::new(Handle::new(file)))
     }
 
     fn length(&self, path: &Path) -> io::Result<u64> {
@@ -246,7 +237,7 @@ impl Io for RealIo {
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        Ok(Arc::new(RealFile(removed::open(path)?)))
+        Ok(Arc::new(Handle::open(path)?))
     }
 
     fn mode(&self, path: &Path) -> io::Result<u32> {
@@ -287,10 +278,10 @@ impl Io for RealIo {
     }
 }
 
-impl File for RealFile {
+impl File for Handle {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         loop {
-            match self.0.read_at(buf, position) {
+            match self.file.read_at(buf, position) {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 done => return done,
             }
@@ -301,7 +292,7 @@ impl File for RealFile {
         // Linux reads only from the page cache with this flag. If the file system does not support it, the caller reads
         // on another thread.
         let flags = rustix::io::ReadWriteFlags::NOWAIT;
-        match rustix::io::preadv2(&self.0, &mut [IoSliceMut::new(buf)], position, flags) {
+        match rustix::io::preadv2(&self.file, &mut [IoSliceMut::new(buf)], position, flags) {
             Ok(n) => Ok(Some(n)),
             Err(
                 rustix::io::Errno::AGAIN
@@ -319,7 +310,7 @@ impl File for RealFile {
         while !rest.is_empty() {
             // Linux takes at most 1,024 slices in one call.
             let now = &rest[..rest.len().min(1024)];
-            let n = match rustix::io::pwritev(&self.0, now, position) {
+            let n = match rustix::io::pwritev(&self.file, now, position) {
                 Ok(0) if now.iter().any(|slice| !slice.is_empty()) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(n) => n,
                 Err(rustix::io::Errno::INTR) => continue,
@@ -332,26 +323,26 @@ impl File for RealFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
+        self.file.sync_data()
     }
 
     fn set_len(&self, bytes: u64) -> io::Result<()> {
-        self.0.set_len(bytes)
+        self.file.set_len(bytes)
     }
 
     fn len(&self) -> io::Result<u64> {
-        Ok(self.0.metadata()?.len())
+        Ok(self.file.metadata()?.len())
     }
 
     fn set_modified(&self, millis: i64) -> io::Result<()> {
-        self.0.set_modified(UNIX_EPOCH + Duration::from_millis(u64::try_from(millis).unwrap_or(0)))
+        self.file.set_modified(UNIX_EPOCH + Duration::from_millis(u64::try_from(millis).unwrap_or(0)))
     }
 
     fn handle(&self) -> Option<BorrowedFd<'_>> {
-        Some(self.0.as_fd())
+        Some(self.file.as_fd())
     }
 
     fn will_need(&self, position: u64, bytes: u64) {
-        let _ = rustix::fs::fadvise(&self.0, position, NonZeroU64::new(bytes), rustix::fs::Advice::WillNeed);
+        let _ = rustix::fs::fadvise(&self.file, position, NonZeroU64::new(bytes), rustix::fs::Advice::WillNeed);
     }
 }

@@ -22,57 +22,65 @@ const PAUSE_MAX: Duration = Duration::from_millis(10);
 /// The most closed files that wait for their steps. Further ones are freed at once.
 const WAITING_MAX: usize = 32;
 
-/// Opens an existing file for reading and writing. Its content stays until the handle is closed.
-pub(super) fn open(path: &Path) -> io::Result<File> {
-    let file = OpenOptions::new().read(true).write(true).open(path)?;
-    share(&file);
-    if file.metadata()?.nlink() > 0 {
-        return Ok(file);
-    }
-
-    // The file was removed or replaced before it had the lock.
-    let file = OpenOptions::new().read(true).write(true).open(path)?;
-    share(&file);
-    Ok(file)
+/// An open file. The last handle of a large removed file frees it in the background.
+#[derive(Debug)]
+pub(super) struct Handle {
+    pub(super) file: File,
+    /// A file system that counts no links shows each file as removed.
+    had_link: bool,
 }
 
-/// Takes the shared lock. A file system without locks also gives no exclusive one.
-pub(super) fn share(file: &File) {
-    let _ = file.try_lock_shared();
+impl Handle {
+    pub(super) fn new(file: File) -> Self {
+        // A file system without locks also gives no exclusive one.
+        let _ = file.try_lock_shared();
+        let had_link = file.metadata().is_ok_and(|found| found.nlink() > 0);
+        Self { file, had_link }
+    }
+
+    /// Opens an existing file for reading and writing. Its content stays until the handle is closed.
+    pub(super) fn open(path: &Path) -> io::Result<Self> {
+        let open = || OpenOptions::new().read(true).write(true).open(path).map(Self::new);
+        let handle = open()?;
+        // The file may have been removed or replaced before it had the lock.
+        if handle.had_link { Ok(handle) } else { open() }
+    }
+
+    /// Whether a large file has no name and no other handle. The handle may lose its lock.
+    fn is_unused(&self) -> bool {
+        let is_removed = self.file.metadata().is_ok_and(|found| found.nlink() == 0 && found.len() > step_bytes());
+        self.had_link && is_removed && self.file.try_lock().is_ok()
+    }
+}
+
+impl Drop for Handle {
+    fn drop(&mut self) {
+        static WAITING: LazyLock<mpsc::SyncSender<File>> = LazyLock::new(|| {
+            let (sender, files) = mpsc::sync_channel(WAITING_MAX);
+            let free = move || files.into_iter().for_each(|file| shrink(&file));
+            // Without the thread, the channel refuses all files.
+            let _ = thread::Builder::new().name("removed-files".to_owned()).spawn(free);
+            sender
+        });
+
+        if self.is_unused()
+            && let Ok(file) = self.file.try_clone()
+        {
+            let _ = WAITING.try_send(file);
+        }
+    }
 }
 
 /// Removes a file. Its space is free on return, unless it is still open.
 pub(super) fn remove(path: &Path) -> io::Result<()> {
     let is_large = std::fs::metadata(path).is_ok_and(|found| found.len() > step_bytes());
-    let file = is_large.then(|| open(path).ok()).flatten();
+    let handle = is_large.then(|| Handle::open(path).ok()).flatten();
     std::fs::remove_file(path)?;
 
-    if let Some(file) = file.filter(is_unused) {
-        shrink(&file);
+    if let Some(handle) = handle.filter(Handle::is_unused) {
+        shrink(&handle.file);
     }
     Ok(())
-}
-
-/// Call this before a handle is closed. It does not block.
-pub(super) fn before_closing(file: &File) {
-    static WAITING: LazyLock<mpsc::SyncSender<File>> = LazyLock::new(|| {
-        let (sender, files) = mpsc::sync_channel(WAITING_MAX);
-        let free = move || files.into_iter().for_each(|file| shrink(&file));
-        // Without the thread, the channel refuses all files.
-        let _ = thread::Builder::new().name("removed-files".to_owned()).spawn(free);
-        sender
-    });
-
-    if is_unused(file)
-        && let Ok(file) = file.try_clone()
-    {
-        let _ = WAITING.try_send(file);
-    }
-}
-
-/// Whether a large file has no name and no other handle. The handle may lose its lock.
-fn is_unused(file: &File) -> bool {
-    file.metadata().is_ok_and(|found| found.nlink() == 0 && found.len() > step_bytes()) && file.try_lock().is_ok()
 }
 
 /// After an error, closing the file frees the rest.
@@ -83,15 +91,15 @@ fn shrink(file: &File) {
         if file.set_len(left * step_bytes()).is_err() {
             return;
         }
-        if rustix::fs::fstatvfs(file).is_ok_and(|disk| !is_nearly_full(disk.f_bavail, disk.f_blocks)) {
-            thread::sleep(PAUSE_MAX.min(PAUSE_FACTOR * begun.elapsed()));
+        if let Ok(disk) = rustix::fs::fstatvfs(file) {
+            thread::sleep(pause_after(begun.elapsed(), disk.f_bavail, disk.f_blocks));
         }
     }
 }
 
-/// Writes may be waiting for the space then, so the steps have no pauses.
-fn is_nearly_full(free: u64, total: u64) -> bool {
-    free < total / 10
+/// On a nearly full disk there is no pause, because writes may be waiting for the space.
+fn pause_after(step: Duration, free_blocks: u64, total_blocks: u64) -> Duration {
+    if free_blocks < total_blocks / 10 { Duration::ZERO } else { PAUSE_MAX.min(PAUSE_FACTOR * step) }
 }
 
 fn step_bytes() -> u64 {
@@ -100,6 +108,8 @@ fn step_bytes() -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use std::os::fd::AsRawFd as _;
+
     use super::*;
     use crate::io::{Io, RealIo};
 
@@ -146,17 +156,40 @@ mod tests {
         RealIo.remove_file(&path).unwrap();
         drop(opened);
 
-        // Files are freed in the order in which they were closed.
-        let later_path = directory.path().join("later");
-        let later = observed(&later_path);
-        let handle = RealIo.open(&later_path).unwrap();
-        RealIo.remove_file(&later_path).unwrap();
-        assert_eq!(length(&later), 3 * step_bytes());
-        drop(handle);
-        wait_until_empty(&later);
+        free_a_later_file();
         assert_eq!(length(&file), 3 * step_bytes());
 
         drop(created);
+        wait_until_empty(&file);
+    }
+
+    /// A file without a name stands in for a file system that counts no links.
+    #[test]
+    fn a_file_that_never_had_a_link_stays() {
+        let file = tempfile::tempfile().unwrap();
+        file.set_len(3 * step_bytes()).unwrap();
+        drop(RealIo.open(&Path::new("/proc/self/fd").join(file.as_raw_fd().to_string())).unwrap());
+
+        free_a_later_file();
+        assert_eq!(length(&file), 3 * step_bytes());
+    }
+
+    #[test]
+    fn pauses_are_short_and_end_on_a_nearly_full_disk() {
+        let pause_ms = |step_ms, free| pause_after(Duration::from_millis(step_ms), free, 100).as_millis();
+        assert_eq!([pause_ms(1, 10), pause_ms(900, 10), pause_ms(1, 9)], [2, 10, 0]);
+    }
+
+    /// Files are freed in the order in which they were closed.
+    fn free_a_later_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("later");
+        let file = observed(&path);
+        let handle = RealIo.open(&path).unwrap();
+        RealIo.remove_file(&path).unwrap();
+        assert_eq!(length(&file), 3 * step_bytes());
+
+        drop(handle);
         wait_until_empty(&file);
     }
 

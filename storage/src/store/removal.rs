@@ -40,16 +40,34 @@ impl Store {
     /// # Errors
     /// [`Error::Io`].
     pub fn remove_log(&self, tp: &TopicPartition) -> Result<(), Error> {
-        self.retire_log(tp)?.map_or(Ok(()), RetiredLog::remove)
+        let retired = self.retire_log(tp)?;
+        self.sync_root()?;
+        retired.map_or(Ok(()), RetiredLog::remove)
     }
 
-    /// Only renames the directory of a partition. The next start removes it, unless the caller has. `None` if it does
-    /// not exist.
+    /// Only renames the directories of partitions, with one sync. The next start removes them, unless the caller has.
+    /// A directory that cannot be renamed stays.
     ///
     /// # Errors
-    /// [`Error::Io`].
-    pub fn retire_log(&self, tp: &TopicPartition) -> Result<Option<RetiredLog>, Error> {
-        match self.set_aside(&self.root.join(tp.to_string()), DELETED_DIRECTORY) {
+    /// [`Error::Io`] if the sync fails.
+    pub fn retire_logs(&self, partitions: &[TopicPartition]) -> Result<Vec<RetiredLog>, Error> {
+        let mut retired = Vec::new();
+        for partition in partitions {
+            match self.retire_log(partition) {
+                Ok(log) => retired.extend(log),
+                Err(error) => {
+                    tracing::warn!(%partition, %error, "its files were not removed; the next start removes or reports them");
+                }
+            }
+        }
+
+        self.sync_root()?;
+        Ok(retired)
+    }
+
+    /// `None` if the directory does not exist. The caller syncs the new name.
+    fn retire_log(&self, tp: &TopicPartition) -> Result<Option<RetiredLog>, Error> {
+        match self.rename_aside(&self.root.join(tp.to_string()), DELETED_DIRECTORY) {
             Ok(path) => Ok(Some(RetiredLog { io: Arc::clone(&self.io), path })),
             Err(error) => unless_missing(Err(error)).map(|()| None),
         }
@@ -74,14 +92,23 @@ impl Store {
         remove_set_aside(self.io.as_ref(), &self.root, DAMAGED)
     }
 
-    /// Renames a directory, and returns the new path.
+    /// Renames a directory durably, and returns the new path.
     pub(super) fn set_aside(&self, directory: &Path, suffix: &str) -> Result<PathBuf, Error> {
+        let aside = self.rename_aside(directory, suffix)?;
+        self.sync_root()?;
+        Ok(aside)
+    }
+
+    fn sync_root(&self) -> Result<(), Error> {
+        self.io.sync_dir(&self.root).map_err(Error::io("sync directory", &self.root))
+    }
+
+    fn rename_aside(&self, directory: &Path, suffix: &str) -> Result<PathBuf, Error> {
         let name = directory.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         // A long topic name is shortened so that the name fits.
         let suffix = format!(".{}-{suffix}", Uuid::new_v4().simple());
         let aside = self.root.join(format!("{}{suffix}", &name[..name.len().min(255 - suffix.len())]));
         self.io.rename(directory, &aside).map_err(Error::io("rename", directory))?;
-        self.io.sync_dir(&self.root).map_err(Error::io("sync directory", &self.root))?;
         Ok(aside)
     }
 }

@@ -317,6 +317,7 @@ impl Gateway {
         match self.broker.propose(Command::DeleteTopic { id: topic.id }).await? {
             Ok(version) => {
                 self.broker.spread(version).await;
+                self.broker.partitions().deletions.until_ended(topic.id).await;
                 Ok(Ok(()))
             }
             Err(rejection) => Ok(Err(rejection)),

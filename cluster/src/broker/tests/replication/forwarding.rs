@@ -162,6 +162,29 @@ async fn the_removal_of_a_moved_replica_delays_no_metadata() {
     cluster.stop().await;
 }
 
+/// A leader changes while the files of a deleted topic are removed. The deletion ends when they are gone.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_deletion_of_a_topic_delays_no_failover() {
+    let cluster = Cluster::start(3, &[]).await;
+    let gateway = cluster.gateway(B);
+    let name = TopicName::new("u").unwrap();
+    let new = NewTopic { name, partitions: Some(2), replication_factor: None, config: BTreeMap::new() };
+    gateway.create_topic(new).await.unwrap();
+
+    cluster.disks[B].set_plan(FaultPlan { removal_delay: Duration::MAX, ..FaultPlan::default() });
+    let deletion = tokio::spawn(async move { gateway.delete_topic("u").await });
+    let mut metadata = cluster.brokers[B].quorum().watch();
+    until("the topic is deleted", metadata.wait_for(|now| now.image.topic("u").is_none())).await.unwrap();
+
+    cluster.shared.move_leadership(FIRST, B);
+    let written = cluster.write(B, "m1").await;
+    let has_ended = deletion.is_finished();
+    cluster.disks[B].set_plan(FaultPlan::default());
+    assert_eq!((written, has_ended), (Ok(0), false));
+    until("the deletion ends", deletion).await.unwrap().unwrap();
+    cluster.stop().await;
+}
+
 /// The leader waits for a new replica as soon as that has caught up, so the throttle must let it go on.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_throttle_does_not_delay_new_records() {
