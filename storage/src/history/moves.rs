@@ -145,15 +145,14 @@ impl World {
         self.report(format!("{turn}: mend {at}: {mended:?}, at step {}", self.disk.steps()));
         if self.may_fail(mended)? {
             self.partitions[at].mended()?;
-            if self.role == Role::Follower {
-                // The repair may have finished a truncation.
-                let partition = &mut self.partitions[at];
-                partition.epoch += 1;
-                let epoch = LeaderEpoch::new(partition.epoch);
-                let begun = partition.log().begin_epoch(epoch);
-                if !self.may_fail(begun)? {
-                    return Ok(Next::Restart(Crash::Kill));
-                }
+            // The repair may have finished a follower's truncation, or removed an epoch that began behind unsynced
+            // records. A node begins its epoch before each append.
+            let partition = &mut self.partitions[at];
+            partition.epoch += i32::from(self.role == Role::Follower);
+            let epoch = LeaderEpoch::new(partition.epoch);
+            let begun = partition.log().begin_epoch(epoch);
+            if !self.may_fail(begun)? {
+                return Ok(Next::Restart(Crash::Kill));
             }
             if self.faulty_for == 0 {
                 check::log(&self.disk, &self.partitions[at], random)

@@ -207,7 +207,12 @@ impl Store {
         let identity_path = directory.join(METADATA);
         let known = read_small(self.io.as_ref(), &identity_path).map_err(Error::io("read", &identity_path))?;
         match known.map(|bytes| parse_topic_id(&bytes)) {
-            Some(Some(found)) if found == topic => {}
+            Some(Some(found)) if found == topic => {
+                // An interrupted creation may have left the file's name unsynced. It must be durable before a segment.
+                if !self.holds_segments(&directory)? {
+                    self.io.sync_dir(&directory).map_err(Error::io("sync directory", &directory))?;
+                }
+            }
             Some(Some(found)) => {
                 // The high watermark stays. If the other topic was not deleted, the file is damaged, and its records
                 // count as lost.

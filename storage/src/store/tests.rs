@@ -1,7 +1,8 @@
-use tidegate_types::{PartitionIndex, TopicName};
+use tidegate_types::time::SystemClock;
+use tidegate_types::{Clock as _, PartitionIndex, TopicName};
 
 use super::*;
-use crate::io::{Faulty, RealIo, write_atomically};
+use crate::io::{Crash, FaultPlan, Faulty, RealIo, write_atomically};
 
 fn tp(topic: &str) -> TopicPartition {
     TopicPartition { topic: TopicName::new(topic).unwrap(), partition: PartitionIndex::new(0) }
@@ -64,5 +65,33 @@ fn a_topic_created_again_starts_empty() {
         store.remove_log(&tp(name)).unwrap();
         store.remove_log(&tp(name)).unwrap();
         assert!(store.partition_directories().unwrap().is_empty());
+    }
+}
+
+/// A process is killed while it creates a log, and the power fails while the next one completes it.
+#[test]
+fn two_crashes_during_a_creation_leave_a_log_that_opens() {
+    let open = |disk: &Faulty, cut_after: Option<u64>| {
+        let store = Store::open(Arc::new(disk.clone()), Path::new("/data"), NodeId::new(1), Uuid::nil()).unwrap();
+        disk.set_plan(FaultPlan { cut_at: cut_after.map(|steps| disk.steps() + steps), ..FaultPlan::default() });
+        let now = SystemClock::new().moment();
+        store.open_log(&tp("t"), TopicId::new(Uuid::nil()), &TopicConfig::default(), now).map(drop)
+    };
+
+    for killed_after in 0.. {
+        let first = Faulty::new();
+        if open(&first, Some(killed_after)).is_ok() {
+            break;
+        }
+        for cut_after in 0.. {
+            let second = first.after_crash(Crash::Kill);
+            if open(&second, Some(cut_after)).is_ok() {
+                break;
+            }
+            for seed in 0..32 {
+                let opened = open(&second.after_crash(Crash::Random(seed)), None);
+                assert!(opened.is_ok(), "after {killed_after} and {cut_after} steps, seed {seed}: {opened:?}");
+            }
+        }
     }
 }
