@@ -105,13 +105,13 @@ async fn polls_ask_for_many_records() {
     );
 }
 
-/// A node before cluster version 9 refuses the announcement of heartbeats.
+/// A member that sends heartbeats says so in its polls.
 #[tokio::test]
-async fn older_nodes_get_no_announcement() {
+async fn polls_announce_heartbeats() {
     let group = Group::start().await;
     let mut member = group.member().await;
-    let requests = group.poll(&mut member, problem(422, "unknown-field", false, "none")).await;
-    assert_eq!(Vec::from_iter(requests.iter().map(|(_, body)| body["sends_heartbeats"].as_bool())), [Some(true), None]);
+    let requests = group.poll(&mut member, problem(422, "validation-failed", false, "none")).await;
+    assert_eq!(requests[0].1["sends_heartbeats"], true);
 }
 
 /// Without a membership nothing can be committed, which is an error.

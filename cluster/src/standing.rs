@@ -22,7 +22,7 @@ pub(crate) const DOUBT_MAX: Duration = Duration::from_secs(1);
 pub(crate) enum Lease {
     None,
     Until(Instant),
-    /// The node is the only voter, or the cluster version has no such rule.
+    /// The node is the only voter.
     Endless,
 }
 

@@ -67,7 +67,7 @@ pub enum ResourceType {
     Group,
     /// The cluster.
     Cluster,
-    /// The name of a producer of transactions. Cluster version 7 has it.
+    /// The name of a producer of transactions.
     TransactionalId,
 }
 

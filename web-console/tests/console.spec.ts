@@ -113,16 +113,6 @@ test('the overview names a stuck group, and keeps its time range', async ({ page
   await expect(page).toHaveURL(/range=5$/);
 });
 
-test('the overview works with a node of the previous release', async ({ page, open }) => {
-  await page.route('**/v1/stats/cluster*', async (route) => {
-    const { changes: _, ...json } = await (await route.fetch()).json();
-    await route.fulfill({ json });
-  });
-  await open('');
-  await expect(page.getByRole('heading', { name: 'Recent changes' })).toBeVisible();
-  await page.unrouteAll({ behavior: 'ignoreErrors' });
-});
-
 test('the overview names one cause once', async ({ page, open }) => {
   const fault = (code: string) => ({ code, node_id: 1, detail: 'a detail', advice: 'an advice', since: 0 });
   const causes: [string[], RegExp][] = [

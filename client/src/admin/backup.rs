@@ -110,7 +110,7 @@ impl Client {
     /// can be repeated.
     ///
     /// # Errors
-    /// A problem `cluster-change-refused` before cluster version 6; else as [`Client::create_topic`].
+    /// As [`Client::create_topic`].
     pub async fn begin_restore(&self, name: &str, topic_id: &str, topic: &NewTopic) -> Result<(), Error> {
         let mut body = json!(topic);
         body["topic_id"] = topic_id.into();

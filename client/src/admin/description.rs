@@ -64,7 +64,7 @@ pub struct PartitionDescription {
     /// The offset after the last acknowledged record, if the leader has the partition open and knows that offset.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub latest_offset: Option<u64>,
-    /// No transaction is open below this offset. `None` without `latest_offset`, and from an older server.
+    /// No transaction is open below this offset. `None` without `latest_offset`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_stable_offset: Option<u64>,
     /// Bytes of the partition's segments, if the leader has it open.

@@ -24,9 +24,8 @@ pub struct UpgradePlan {
 pub struct NodeVersions {
     /// The node's id.
     pub node_id: u64,
-    /// The release of its program, if that is known.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub release: Option<String>,
+    /// The release of its program.
+    pub release: String,
     /// The lowest cluster version that the program supports.
     pub min_version: u32,
     /// The highest cluster version that the program supports.

@@ -85,8 +85,6 @@ pub struct GroupConsumer {
     timeouts: Option<Timeouts>,
     /// `None` during a poll.
     heartbeats: Option<Heartbeats>,
-    /// Whether the server takes `sends_heartbeats`, as far as is known. Those before cluster version 9 refuse it.
-    may_announce: bool,
     /// How many of the next polls ask for JSON in place of stored batches.
     json_polls: u32,
     ahead: Option<PollAhead>,
@@ -113,7 +111,6 @@ impl GroupConsumerBuilder {
             records_limit: RECORDS_MAX,
             timeouts: None,
             heartbeats: None,
-            may_announce: true,
             json_polls: 0,
             ahead: None,
         }
@@ -196,9 +193,6 @@ impl GroupConsumer {
                 }
                 // The group has removed the member, because it was silent for too long. Others may have its partitions.
                 Err(error) if is_removed(&error) => self.forget_membership(),
-                Err(error) if self.may_announce && has_code(&error, ErrorCode::UnknownField) => {
-                    self.may_announce = false;
-                }
                 Err(error) if self.drop_seeks(&error) => {}
                 Err(error) if self.records_limit > RECORDS_MAX_LOW && has_code(&error, ErrorCode::ValidationFailed) => {
                     self.records_limit = RECORDS_MAX_LOW;
@@ -269,7 +263,7 @@ impl GroupConsumer {
     fn poll_call(&self, mut request: Value, commits: bool, wait: Duration) -> Result<Call, Error> {
         request["ack"] = commits.into();
         request["max_wait_ms"] = u64::try_from(wait.as_millis()).unwrap_or(0).into();
-        if self.timeouts.is_some() && self.may_announce {
+        if self.timeouts.is_some() {
             request["sends_heartbeats"] = true.into();
         }
 

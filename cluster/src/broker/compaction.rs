@@ -10,7 +10,6 @@ use crate::forward::{PartitionCall, PartitionRef};
 use crate::metadata::command::Command;
 use crate::metadata::history::{HistoryChange, Tombstone};
 use crate::metadata::image::Topic;
-use crate::metadata::version;
 
 impl Broker {
     pub(super) async fn run_compaction(self) {
@@ -48,7 +47,7 @@ impl Broker {
                 return Offset::ZERO;
             }
             // A reader can get a value from that replica, and the later records from this one.
-            if image.has_owners() && !of.topic.is_internal() && !self.leaders().is_me(node) {
+            if !of.topic.is_internal() && !self.leaders().is_me(node) {
                 let answer = self.leaders().ask_follower(node, &PartitionCall::CompactedEnd { of: of.clone() }).await;
                 first = first.min(answer.map_or(Offset::ZERO, |(end, _)| end));
             }
@@ -66,7 +65,7 @@ impl Broker {
         last: Removal,
     ) -> bool {
         let image = self.metadata().image;
-        if image.cluster_version < version::OWNERS || topic.name.is_internal() {
+        if topic.name.is_internal() {
             return true;
         }
 

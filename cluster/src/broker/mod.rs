@@ -35,7 +35,6 @@ use crate::metadata::command::{Command, CommandRejection, CommandResult};
 use crate::metadata::image::{NodeProcess, Topic, VersionedImage};
 use crate::metadata::quorum::MetadataQuorum;
 use crate::metadata::recent::RecentChanges;
-use crate::metadata::version::Versions;
 use crate::peer::Transport;
 use crate::peer::body::PeerBody;
 use crate::peer::message::{Kind, PeerRequest, PeerResponse};
@@ -125,12 +124,10 @@ impl Broker {
         let metadata = quorum.watch();
         let directory_id = store.identity().directory_id;
         let process = NodeProcess {
-            id: uuid::Uuid::new_v4(),
             boot_id: store.boot_id(),
             after_clean_stop: store.last_stop() == PreviousShutdown::Clean,
             roles: config.roles,
-            versions: Versions::SUPPORTED,
-            release: env!("CARGO_PKG_VERSION").to_owned(),
+            ..NodeProcess::new(uuid::Uuid::new_v4())
         };
         let partitions = PartitionRegistry::new(config.clone(), store, Arc::clone(&clock), metadata.clone(), peers)?;
         let in_flight = Admission::new("bytes of requests under way on the node", config.limits.in_flight_bytes);

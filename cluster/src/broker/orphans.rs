@@ -55,10 +55,6 @@ impl Broker {
     /// The open transactions of the partitions that this node leads.
     fn open_transactions(&self) -> Vec<OpenInPartition> {
         let mut all = Vec::new();
-        if !self.metadata().image.has_transactions() {
-            return all;
-        }
-
         for (topic, partition) in self.partitions().all_open() {
             let offsets = partition.offsets();
             if offsets.is_serving() && offsets.last_stable < offsets.high_watermark {

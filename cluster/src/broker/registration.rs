@@ -3,15 +3,14 @@
 
 use std::time::Duration;
 
-use tidegate_types::LeaderEpoch;
 use tokio::time::{sleep, timeout};
 
 use super::Broker;
 use crate::error::Error;
 use crate::metadata::command::{Command, CommandRejection, CommandResult, PartitionId};
 use crate::metadata::image::{Node, NodeState};
+use crate::metadata::name_nodes;
 use crate::metadata::quorum::QuorumError;
-use crate::metadata::{name_nodes, version};
 use crate::partition::HAND_OVER_MAX;
 use crate::standing::DOUBT_MAX;
 
@@ -56,39 +55,26 @@ impl Broker {
             peer_address: config.peer_address.clone(),
             rack: config.rack.clone(),
             directory_id: self.inner.directory_id,
-            process: Some(self.inner.process.clone()),
+            process: self.inner.process.clone(),
         };
         let refused = |refusal| Error::ClusterChangeRefused(format!("the node was not registered: {refusal}"));
         self.propose_patiently(command).await?.map_err(refused)?;
         let image = self.metadata().image;
-        if image.cluster_version < version::NODES && !image.topics.is_empty() {
-            self.propose(Command::RaiseLeaderEpochs { leader: config.node_id, above: LeaderEpoch::ZERO })
-                .await?
-                .map_err(refused)?;
-        }
-        if image.cluster_version >= version::OWNERS && image.nodes.len() == 1 && !image.topics.is_empty() {
+        if image.nodes.len() == 1 && !image.topics.is_empty() {
             self.propose_patiently(Command::AgeLeaderEpochs { now: self.now() }).await?.map_err(refused)?;
         }
         self.advertise_kafka().await
     }
 
-    /// Stores the node's address for Kafka's clients, if the cluster version allows that.
+    /// Stores the node's address for Kafka's clients.
     async fn advertise_kafka(&self) -> Result<(), Error> {
-        if self.metadata().image.has_kafka()
-            && let Some(address) = self.config().kafka_address.clone()
+        if let Some(address) = self.config().kafka_address.clone()
             && let Some(Node { node_id, broker_epoch, kafka_address: None, .. }) = self.own_node()
         {
             // A rejection means that another process has registered. This one then registers again.
             let _ = self.propose_patiently(Command::AdvertiseKafka { node_id, broker_epoch, address }).await?;
         }
         Ok(())
-    }
-
-    async fn advertise_after_upgrade(self) {
-        let has_kafka = self.inner.metadata.clone().wait_for(|now| now.image.has_kafka()).await.is_ok();
-        if has_kafka && let Err(error) = self.advertise_kafka().await {
-            tracing::error!(%error, "Kafka's clients do not get the address of this node");
-        }
     }
 
     /// Puts the node online after its logs are opened, and starts the tasks that keep it so.
@@ -106,7 +92,6 @@ impl Broker {
         self.inner.partitions.spawn(|_| self.clone().run_compaction());
         self.inner.partitions.spawn(|_| self.clone().resign());
         self.inner.partitions.spawn(|_| self.clone().abort_orphans());
-        self.inner.partitions.spawn(|_| self.clone().advertise_after_upgrade());
         if self.config().peer_address.is_some() {
             self.inner.partitions.spawn(|_| self.clone().stay_online());
             self.inner.partitions.spawn(|_| self.clone().propose_in_sync());
@@ -118,7 +103,7 @@ impl Broker {
     /// controller.
     async fn unfence(&self, lost: Vec<PartitionId>) -> Result<(), Error> {
         while let Some(node) = self.own_node().filter(|node| node.state == NodeState::Fenced) {
-            if node.process.as_ref() != Some(&self.inner.process) {
+            if node.process != self.inner.process {
                 // The registration of an earlier process was delayed.
                 self.register().await?;
                 continue;
@@ -168,7 +153,7 @@ impl Broker {
     async fn report_logs(&self) -> Result<bool, Error> {
         let image = self.metadata().image;
         let node_id = self.config().node_id;
-        let Some(since) = image.online_since(node_id).filter(|_| image.has_evidence()) else { return Ok(false) };
+        let Some(since) = image.online_since(node_id) else { return Ok(false) };
 
         let logs = self.partitions().verified_reports(&image).await;
         if logs.is_empty() {
@@ -212,17 +197,10 @@ impl Broker {
                     partitions = partitions.len(),
                     "the node gives up the leadership of partitions whose logs are damaged, failed, stalled or full"
                 );
-                let command = if self.metadata().image.cluster_version < version::NODES {
-                    Command::RaiseLeaderEpochs { leader: self.config().node_id, above: LeaderEpoch::ZERO }
-                } else {
-                    Command::Resign { partitions }
-                };
                 // A failed proposal is made again in the next round.
-                let _ = self.quorum().propose(command).await;
+                let _ = self.quorum().propose(Command::Resign { partitions }).await;
             }
-            if self.metadata().image.has_evidence() {
-                self.discard_damaged().await;
-            }
+            self.discard_damaged().await;
         }
     }
 

@@ -74,9 +74,6 @@ impl Controller {
     fn lease(&self, published: &VersionedImage, membership: &QuorumMembership) -> Lease {
         let me = self.identity();
         let image = &published.image;
-        if !image.has_evidence() {
-            return Lease::Endless;
-        }
         if self.quorum.is_forked() || image.nodes.get(&me.node_id).is_none_or(|node| node.state == NodeState::Fenced) {
             return Lease::None;
         }
@@ -138,8 +135,7 @@ impl Controller {
     /// Another release may encode the same metadata in other bytes.
     fn has_same_program(&self, node: NodeId) -> bool {
         let image = self.metadata().image;
-        let program =
-            |node| image.nodes.get(&node)?.process.as_ref().map(|process| (&process.release, process.versions));
+        let program = |node| image.nodes.get(&node).map(|node| (&node.process.release, node.process.versions));
         program(node) == program(self.identity().node_id)
     }
 
@@ -220,7 +216,7 @@ impl Controller {
         loop {
             let image = self.metadata().image;
             let membership = self.quorum.membership();
-            let is_needed = image.has_evidence() && membership.voters.len() > 1 && membership.voters.contains(&me);
+            let is_needed = membership.voters.len() > 1 && membership.voters.contains(&me);
 
             let start = Instant::now();
             if let Some(node) = image.nodes.get(&me).filter(|_| is_needed) {

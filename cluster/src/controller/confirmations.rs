@@ -70,7 +70,7 @@ impl Confirmations {
         }
     }
 
-    /// Notes that a member has answered. An older program has no `answer`. `differs` is known if both had hashed the
+    /// Notes that a member has answered. A refusal has no `answer`. `differs` is known if both had hashed the
     /// same version.
     pub(super) fn add(&mut self, from: NodeIdentity, answer: Option<Answer>, differs: Option<bool>, now: Instant) {
         let Some(member) = self.members.get_mut(&from.node_id).filter(|member| member.identity == from) else { return };

@@ -17,7 +17,6 @@ use crate::metadata::command::{Command, CommandResult, RequestedElection};
 use crate::metadata::image::{MetadataImage, NodeState};
 use crate::metadata::placement::Placement;
 use crate::metadata::quorum::{MetadataQuorum as _, QuorumError, QuorumMembership};
-use crate::metadata::version;
 use crate::peer::CallFailure;
 use crate::peer::client::CallError;
 use crate::reports::worst_linked;
@@ -136,9 +135,7 @@ impl Controller {
                 worst_linked(&self.reports(), self.identity().node_id, |node| image.online_since(node).is_some());
             suspect = worst.map(|node| suspect.filter(|(known, _)| *known == node).unwrap_or((node, Instant::now())));
 
-            if let Some((node, _)) =
-                suspect.take_if(|(_, since)| image.has_evidence() && since.elapsed() >= config.session_timeout)
-            {
+            if let Some((node, _)) = suspect.take_if(|(_, since)| since.elapsed() >= config.session_timeout) {
                 self.fence_after_lease(node, image.nodes[&node].since, "its link to another node is cut").await;
             }
             sleep(config.heartbeat_interval).await;
@@ -223,9 +220,6 @@ impl Controller {
         loop {
             sleep(PARTITIONS_INTERVAL).await;
             let published = self.metadata();
-            if published.image.cluster_version < version::NODES {
-                continue;
-            }
             if published.version != checked_version {
                 fit = fit_nodes(&published.image);
                 let is_done = match raise_internal_topics(&published.image) {

@@ -16,7 +16,6 @@ use super::{Controller, voters};
 use crate::error::Error;
 use crate::metadata::command::{Command, CommandRejection, CommandResult};
 use crate::metadata::quorum::{MetadataQuorum as _, QuorumError};
-use crate::metadata::version;
 use crate::peer::message::{Kind, NodeIdentity};
 
 /// The most members. The leader sends each entry of the log to each of them.
@@ -148,9 +147,6 @@ impl Controller {
         }
         if image.config.is_none() {
             return Some(JoinReply::Wait("the cluster is being founded".to_owned()));
-        }
-        if image.cluster_version < version::NODES {
-            return Some(JoinReply::Wait(CommandRejection::VersionTooLow { needed: version::NODES }.to_string()));
         }
         if !node.versions.contains(image.cluster_version) {
             let versions = node.versions;

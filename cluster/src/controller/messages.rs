@@ -44,7 +44,7 @@ pub(super) struct Heartbeat {
     /// Nodes whose connections were refused or reset.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) suspects: Vec<NodeId>,
-    /// With a report, the reply has the reports of all nodes. Otherwise it is `null`, which older programs expect.
+    /// With a report, the reply has the reports of all nodes. Otherwise it is `null`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) report: Option<NodeReport>,
 }
@@ -55,7 +55,7 @@ pub(super) struct ConfirmCall {
     /// A metadata version that the called node waits for, briefly.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) awaited: Option<u64>,
-    /// A node that the controller is about to fence. Programs before cluster version 8 ignore it.
+    /// A node that the controller is about to fence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) withdrawal: Option<Withdrawal>,
 }

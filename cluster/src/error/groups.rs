@@ -30,8 +30,8 @@ pub enum MemberError {
         /// The member.
         member: MemberId,
     },
-    /// The members are Kafka clients whose assignments the coordinator cannot make. Since cluster version 8, as are the
-    /// errors below, which only Kafka's clients get.
+    /// The members are Kafka clients whose assignments the coordinator cannot make. Only Kafka's clients get the
+    /// errors below.
     #[error("the members of the group are Kafka clients that assign by their own rules")]
     AssignedByClients,
     /// The request has no valid member id.

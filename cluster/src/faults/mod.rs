@@ -275,7 +275,7 @@ impl Faults {
         for (topic, index, of) in image.partitions() {
             let needed = of.in_sync_min(&topic.config);
             let (kind, detail) = match (of.leader, of.in_sync.len()) {
-                (None, _) => (FaultKind::NoLeader, why_no_leader(image, of)),
+                (None, _) => (FaultKind::NoLeader, why_no_leader(of)),
                 (_, in_sync) if in_sync < needed => {
                     (FaultKind::NotEnoughReplicas, format!("replicas in sync: {in_sync}, needed: {needed}"))
                 }
@@ -346,11 +346,11 @@ fn is_shown_by_metadata(kind: FaultKind) -> bool {
     matches!(kind, FaultKind::NoLeader | FaultKind::NotEnoughReplicas)
 }
 
-fn why_no_leader(image: &MetadataImage, partition: &PartitionState) -> String {
+fn why_no_leader(partition: &PartitionState) -> String {
     // A replica that has stayed up needs no witness.
     let mut awaited = partition.eligible.clone();
     awaited.retain(|node| !partition.evidence.doubts.contains_key(node));
-    if awaited.is_empty() && image.has_evidence() {
+    if awaited.is_empty() {
         awaited = match partition.evidence.verdict(&partition.replicas, &partition.eligible) {
             Verdict::Awaits(nodes) => nodes,
             Verdict::Complete(node) | Verdict::Best(node) => vec![node],

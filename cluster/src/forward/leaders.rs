@@ -344,7 +344,7 @@ impl Leaders {
 
         let image = &metadata.borrow().image;
         let is_fenced = image.nodes.get(&request.from.node_id).is_none_or(|caller| caller.state == NodeState::Fenced);
-        if is_fenced && image.has_evidence() { Err(PeerError::OldSession) } else { Ok((call, batches)) }
+        if is_fenced { Err(PeerError::OldSession) } else { Ok((call, batches)) }
     }
 
     /// Answers a [`PartitionCall`] of another node.

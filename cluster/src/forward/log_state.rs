@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition};
 
 use super::messages::Generation;
@@ -33,21 +33,16 @@ impl Seen {
 
 /// One log at one moment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(remote = "Self")]
 pub(crate) struct LogState {
     pub(crate) log_start: Offset,
     pub(crate) high_watermark: Offset,
     /// Committed records can be read below this offset.
-    #[serde(default = "unlimited")]
     pub(crate) last_stable: Offset,
     /// The offset after the last plain or committed record below `last_stable`.
-    #[serde(default = "unlimited")]
     pub(crate) records_end: Offset,
     /// From this offset up to `last_stable`, a reader needs no batch.
-    #[serde(default = "unlimited")]
     pub(super) batches_end: Offset,
     /// Where a reader at `latest` begins.
-    #[serde(default = "unlimited")]
     pub(crate) latest_start: Offset,
     /// Whether records above the high watermark may have been acknowledged by an earlier leader.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -58,31 +53,6 @@ pub(crate) struct LogState {
     pub(super) repairs: u32,
     /// The first offset of each epoch that has begun, the leader's own included.
     pub(crate) epochs: Vec<(LeaderEpoch, Offset)>,
-}
-
-fn unlimited() -> Offset {
-    Offset::MAX
-}
-
-impl Serialize for LogState {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        Self::serialize(self, serializer)
-    }
-}
-
-/// A node before cluster version 7 names no offset that depends on transactions. Each then has its highest value.
-impl<'de> Deserialize<'de> for LogState {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let state = Self::deserialize(deserializer)?;
-        let last_stable = state.last_stable.min(state.high_watermark);
-        Ok(Self {
-            last_stable,
-            records_end: state.records_end.min(last_stable),
-            batches_end: state.batches_end.min(last_stable),
-            latest_start: state.latest_start.min(if state.is_end_unknown { state.log_end } else { last_stable }),
-            ..state
-        })
-    }
 }
 
 impl LogState {
@@ -231,25 +201,6 @@ mod tests {
             repairs: 0,
             epochs,
         }
-    }
-
-    /// A description without the fields of transactions comes from an older node, and all its records are stable.
-    #[test]
-    fn older_nodes_are_understood() {
-        let last_stable = Offset::new(7).unwrap();
-        let state = LogState {
-            last_stable,
-            records_end: Offset::ZERO,
-            batches_end: Offset::ZERO,
-            latest_start: last_stable,
-            ..log(0, 10, &[0])
-        };
-        let mut sent = serde_json::to_value(&state).unwrap();
-        assert_eq!(serde_json::from_value::<LogState>(sent.clone()).unwrap(), state);
-
-        let added = ["last_stable", "records_end", "batches_end", "latest_start"];
-        sent.as_object_mut().unwrap().retain(|name, _| !added.contains(&name.as_str()));
-        assert_eq!(serde_json::from_value::<LogState>(sent).unwrap(), log(0, 10, &[0]));
     }
 
     /// The log ends at offset 10, in epoch 3.

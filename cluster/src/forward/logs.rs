@@ -17,7 +17,6 @@ use super::messages::{Generation, PartitionCall, PartitionRef, Search, markers_e
 use super::remote_error::RemoteError;
 use super::routed_log::{RoutedLog, RoutedLogs};
 use crate::error::Error;
-use crate::metadata::command::Command;
 use crate::metadata::image::MetadataImage;
 use crate::metadata::quorum::MetadataQuorum;
 use crate::partition::{Found, Partition, PartitionOffsets};
@@ -114,15 +113,7 @@ impl Logs {
 
     /// Makes sure that this node's metadata is current. Returns false if the controller does not answer in time.
     pub(crate) async fn confirm_metadata(&self) -> bool {
-        let has_barriers = self.leaders.metadata.borrow().image.has_evidence();
-        let barrier = async {
-            if has_barriers {
-                return self.quorum.barrier().await.is_ok();
-            }
-            // An older controller knows only commands. This one changes nothing.
-            self.quorum.propose(Command::AlterInSync { changes: Vec::new() }).await.is_ok()
-        };
-        self.leaders.is_alone() || timeout(CONFIRM_TIMEOUT, barrier).await == Ok(true)
+        self.leaders.is_alone() || matches!(timeout(CONFIRM_TIMEOUT, self.quorum.barrier()).await, Ok(Ok(_)))
     }
 
     async fn describe_once(&self, wanted: Vec<TopicPartition>, states: &mut LogStates) {

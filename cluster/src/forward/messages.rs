@@ -86,16 +86,15 @@ pub(crate) enum PartitionCall {
         from: Offset,
         to: Offset,
         max_bytes: usize,
-        /// Asks for committed records. Their markers are below this offset. Nodes before cluster version 7 ignore it.
+        /// Asks for committed records. Their markers are below this offset.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         markers_end: Option<Offset>,
     },
-    /// Returns the offset from which the log has `count` records below `end`. Since cluster version 7.
+    /// Returns the offset from which the log has `count` records below `end`.
     Tail { of: PartitionRef, count: u64, end: Offset },
-    /// Ends a transaction, and returns the receipt of the marker. Since cluster version 7.
+    /// Ends a transaction, and returns the receipt of the marker.
     EndTransaction { of: PartitionRef, marker: Marker, visible_at: Option<Offset> },
-    /// Revokes the passes of a producer, and returns the first offset of its open transaction, or `null`. Since cluster
-    /// version 8.
+    /// Revokes the passes of a producer, and returns the first offset of its open transaction, or `null`.
     Seal { of: PartitionRef, producer: ProducerEpoch },
     /// Returns the offset and the timestamp of a record below `end`, or `null`.
     Search { of: PartitionRef, search: Search, end: Offset },
@@ -114,9 +113,9 @@ pub(crate) enum PartitionCall {
     FindKey { of: PartitionRef, partitions: Vec<PartitionIndex>, partition_count: u32, ids: Vec<i64> },
     /// Deletes the records before an offset, and returns the log start.
     Trim { of: PartitionRef, before: u64 },
-    /// Returns the offset up to which the replica of the called node is compacted. Since cluster version 6.
+    /// Returns the offset up to which the replica of the called node is compacted.
     CompactedEnd { of: PartitionRef },
-    /// Returns the latest traffic of the called node. Earlier releases refuse it.
+    /// Returns the latest traffic of the called node.
     Traffic,
 }
 
@@ -170,7 +169,7 @@ pub(crate) struct AppendHead {
     /// As [`crate::append::Append::known_partitions`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) known_partitions: Option<u32>,
-    /// As [`crate::append::Append::expected_offset`]. Since cluster version 7.
+    /// As [`crate::append::Append::expected_offset`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) expected_offset: Option<Offset>,
 }

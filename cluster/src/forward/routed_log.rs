@@ -211,9 +211,6 @@ impl RoutedLog {
     }
 
     pub(super) async fn tail(&self, count: u64, end: Offset) -> Result<Offset, Error> {
-        if !self.leaders.metadata.borrow().image.has_transactions() {
-            return Ok(end.saturating_sub(count));
-        }
         self.leaders.call(&self.of, PartitionCall::Tail { of: self.of.clone(), count, end }, true).await
     }
 

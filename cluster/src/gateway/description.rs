@@ -110,8 +110,7 @@ pub struct ClusterDescription {
 /// How this node stands in its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NodeStanding {
-    /// Whether the voters confirm it. Before cluster version 5: whether it is not fenced, and the controller answers
-    /// its heartbeats.
+    /// Whether the voters confirm it.
     pub is_online: bool,
     /// The number of its replicas that are not in sync. Replicas that a reassignment is filling do not count.
     pub lagging_replicas: usize,
@@ -122,10 +121,7 @@ impl Gateway {
     pub fn standing(&self) -> NodeStanding {
         let image = self.metadata().image;
         let me = self.broker.config().node_id;
-        let is_answered =
-            image.nodes.len() <= 1 || self.broker.controller().is_none_or(|controller| controller.is_answered());
-        let is_confirmed =
-            if image.has_evidence() { self.is_confirmed_at(std::time::Instant::now()) } else { is_answered };
+        let is_confirmed = self.is_confirmed_at(std::time::Instant::now());
         let lags = |state: &PartitionState| state.settled_replicas().contains(&me) && !state.in_sync.contains(&me);
         NodeStanding {
             is_online: is_confirmed && image.nodes.get(&me).is_some_and(|node| node.state != NodeState::Fenced),

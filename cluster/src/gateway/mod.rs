@@ -66,9 +66,7 @@ use crate::broker::Broker;
 use crate::caller::Caller;
 use crate::error::{Error, Violation};
 use crate::forward::PartitionRef;
-use crate::metadata::command::CommandRejection;
 use crate::metadata::image::{Topic, VersionedImage};
-use crate::metadata::version;
 use crate::partition::Partition;
 use crate::pools::Pool;
 use crate::security::principal::Principal;
@@ -212,15 +210,6 @@ impl Gateway {
     pub fn show_health(&self) {
         self.broker.show_health();
         self.show_audit_outbox();
-    }
-
-    /// # Errors
-    /// [`Error::ClusterChangeRefused`] before the cluster version that has transactions and conditions.
-    fn check_has_transactions(&self) -> Result<(), Error> {
-        if self.metadata().image.has_transactions() {
-            return Ok(());
-        }
-        Err(Error::ClusterChangeRefused(CommandRejection::VersionTooLow { needed: version::TRANSACTIONS }.to_string()))
     }
 
     /// Checks that a topic with this name can be created, changed, deleted, written to and trimmed.

@@ -75,7 +75,7 @@ pub struct MemberDescription {
     pub revoking: Vec<TopicPartition>,
     /// Whether it has left, and its share of the partitions is kept for it.
     pub is_held: bool,
-    /// The assignor in use, if the member is a Kafka client. Since cluster version 8.
+    /// The assignor in use, if the member is a Kafka client.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub chosen_assignor: Option<String>,
 }

@@ -19,7 +19,6 @@ use super::state::{Group, GroupSubscription, Ownership, has, partitions};
 use crate::coordinator::Producers;
 use crate::error::MemberError;
 use crate::metadata::image::{MetadataImage, Topic};
-use crate::metadata::version;
 
 pub(super) type Step = crate::coordinator::Step<LogEntry>;
 
@@ -447,7 +446,7 @@ impl GroupCoordinator {
             news: Some(session.news.subscribe()),
             call: session.call,
             subscription: subscription.clone(),
-            idle_in: self.image.has_owners().then(|| session.idle_at.map_or(Duration::ZERO, |at| at - now)),
+            idle_in: session.idle_at.map_or(Duration::ZERO, |at| at - now),
         })
     }
 }
@@ -501,10 +500,6 @@ impl GroupCoordinator {
     /// No partition moves, so this does without [`GroupCoordinator::change`], which would look at all members of the
     /// group.
     fn set_idle(&mut self, step: &mut Step, id: &GroupId, member: &MemberId, is_idle: bool) {
-        // An older program would leave the mark on a member that gets records.
-        if is_idle && self.image.cluster_version < version::OWNERS {
-            return;
-        }
         let Some(group) = self.groups.get_mut(id) else { return };
         let Some(ownership) = group.ownerships.get(member).filter(|ownership| ownership.is_idle != is_idle) else {
             return;

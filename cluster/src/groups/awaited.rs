@@ -30,11 +30,11 @@ impl GroupChange<'_> {
         };
         let missing = subscription.topics.iter().filter(|name| image.topic(name.as_str()).is_none());
         let pattern = subscription.topic_regex.clone().map(AwaitedTopic::Pattern);
-        self.await_topics(missing.cloned().map(AwaitedTopic::Name).chain(pattern).collect(), image, wall);
+        self.await_topics(missing.cloned().map(AwaitedTopic::Name).chain(pattern).collect(), wall);
     }
 
-    pub(super) fn await_topics(&mut self, topics: Vec<AwaitedTopic>, image: &MetadataImage, wall: Timestamp) {
-        if topics.is_empty() || !image.has_owners() {
+    pub(super) fn await_topics(&mut self, topics: Vec<AwaitedTopic>, wall: Timestamp) {
+        if topics.is_empty() {
             return;
         }
         let mut awaited = self.group.awaited.clone();

@@ -39,7 +39,7 @@ pub(crate) enum GroupCall {
         subscription: GroupSubscription,
         starts: Vec<(Position, TopicName)>,
         takes_over: bool,
-        /// The user, from cluster version 6 on.
+        /// The user; `None` without accounts.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         caller: Option<Principal>,
     },
@@ -74,22 +74,22 @@ pub(crate) enum GroupCall {
         group: GroupId,
         member: Option<(MemberId, MemberEpoch)>,
         commits: Vec<(TopicId, OffsetCommit)>,
-        /// The user, from cluster version 6 on.
+        /// The user; `None` without accounts.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         caller: Option<Principal>,
     },
-    /// Makes offsets pending, in the step of a transaction with this number. Since cluster version 7.
+    /// Makes offsets pending, in the step of a transaction with this number.
     WriteOffsets {
         group: GroupId,
         producer: ProducerEpoch,
         number: u32,
         offsets: TransactionalOffsets,
     },
-    /// Commits or drops the pending offsets of a transaction, in all groups. Since cluster version 7.
+    /// Commits or drops the pending offsets of a transaction, in all groups.
     EndTransaction {
         marker: Marker,
     },
-    /// Revokes the passes of a producer. Since cluster version 8.
+    /// Revokes the passes of a producer.
     Seal {
         producer: ProducerEpoch,
     },
@@ -99,15 +99,12 @@ pub(crate) enum GroupCall {
     Delete {
         group: GroupId,
     },
-    /// Since cluster version 6.
     DeleteOffsets {
         group: GroupId,
         topic: TopicName,
     },
     List,
-    /// The committed offsets of all groups, before cluster version 5.
-    Offsets,
-    /// The same in fewer bytes.
+    /// The committed offsets of all groups.
     OffsetsByTopic,
     #[serde(skip)]
     Kafka {
@@ -148,7 +145,6 @@ pub(crate) enum GroupReply {
     Sealed(Option<Offset>),
     Described(Option<GroupDescription>),
     Listed(Vec<GroupSummary>),
-    Offsets(Vec<(GroupId, TopicPartition, CursorPosition)>),
     OffsetsByTopic(OffsetsByTopic),
     Done,
     #[serde(skip)]
@@ -226,7 +222,6 @@ impl GroupCoordinator {
             }
             GroupCall::ListForKafka => GroupReply::ListedForKafka(self.list_for_kafka()),
             GroupCall::List => GroupReply::Listed(self.list()),
-            GroupCall::Offsets => GroupReply::Offsets(self.offsets().into_list()),
             GroupCall::OffsetsByTopic => GroupReply::OffsetsByTopic(self.offsets()),
         })
     }

@@ -17,7 +17,7 @@ use crate::error::InvalidCursor;
 const VERSION: u8 = 1;
 /// The first byte of a cursor that has a tombstone floor for each partition.
 const VERSION_WITH_FLOORS: u8 = 3;
-/// The first byte of a cursor that also has origins. Since cluster version 7.
+/// The first byte of a cursor that also has origins.
 const VERSION_WITH_ORIGINS: u8 = 5;
 
 /// The next offset in a partition.

@@ -46,9 +46,8 @@ pub(crate) struct MemberState {
     /// The number of this call, for [`GroupCoordinator::end_call`](super::all_groups::GroupCoordinator::end_call).
     pub(crate) call: u64,
     pub(crate) subscription: GroupSubscription,
-    /// The time until the log says that the member is idle; zero if it says so now. `None` before cluster version 6.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) idle_in: Option<Duration>,
+    /// The time until the log says that the member is idle; zero if it says so now.
+    pub(crate) idle_in: Duration,
 }
 
 /// How long a member may be silent.

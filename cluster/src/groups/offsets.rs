@@ -14,7 +14,6 @@ use super::member_state::{Position, ResumeAt};
 use super::membership::GroupChange;
 use super::state::{AwaitedTopic, CommittedOffset, GroupRecord};
 use crate::metadata::image::{MetadataImage, Topic};
-use crate::metadata::version;
 
 impl GroupCoordinator {
     /// The topics in which a group goes on, or reads all records: it has offsets there, or they were created while it
@@ -52,11 +51,7 @@ impl GroupChange<'_> {
         }
 
         self.begin_http_topics(image, wall);
-
-        // An older program would leave the mark on a topic that is read again.
-        if image.cluster_version >= version::OWNERS {
-            self.mark_dropped(&self.group.topics_in_use(image), wall);
-        }
+        self.mark_dropped(&self.group.topics_in_use(image), wall);
     }
 
     /// Stores the missing offsets of the topics that HTTP members are to read. Kafka's clients decide themselves where
@@ -78,7 +73,7 @@ impl GroupChange<'_> {
         deleted.retain(|name| self.group.offsets_in(name).any(|(_, offset)| is_stale(name, offset)));
 
         let awaited = deleted.iter().filter(|name| !self.group.has_kafka_offsets(name));
-        self.await_topics(awaited.cloned().map(AwaitedTopic::Name).collect(), image, wall);
+        self.await_topics(awaited.cloned().map(AwaitedTopic::Name).collect(), wall);
         for name in &deleted {
             self.delete_offsets(name, |offset| is_stale(name, offset));
         }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use tidegate_types::{GroupId, LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition};
+use tidegate_types::{GroupId, LeaderEpoch, Offset, PartitionIndex, TopicName};
 
 use super::cursor::CursorPosition;
 
@@ -15,29 +15,6 @@ type WirePosition = (PartitionIndex, Offset, Option<LeaderEpoch>);
 pub(crate) struct OffsetsByTopic(BTreeMap<TopicName, BTreeMap<GroupId, Vec<WirePosition>>>);
 
 impl OffsetsByTopic {
-    /// Takes the form of cluster version 4.
-    pub(crate) fn from_list(list: Vec<(GroupId, TopicPartition, CursorPosition)>) -> Self {
-        let mut offsets = Self::default();
-        for (group, TopicPartition { topic, partition }, at) in list {
-            offsets.add(topic, group, [(partition, at)]);
-        }
-        offsets
-    }
-
-    /// The form of cluster version 4.
-    pub(super) fn into_list(self) -> Vec<(GroupId, TopicPartition, CursorPosition)> {
-        let mut list = Vec::new();
-        for topic in self.topics() {
-            for (group, positions) in self.groups(topic) {
-                list.extend(
-                    positions
-                        .map(|(partition, at)| (group.clone(), TopicPartition { topic: topic.clone(), partition }, at)),
-                );
-            }
-        }
-        list
-    }
-
     pub(super) fn add(
         &mut self,
         topic: TopicName,
@@ -69,14 +46,15 @@ impl OffsetsByTopic {
 mod tests {
     use super::*;
 
+    /// The offsets of a group are arrays under its topic and its name.
     #[test]
-    fn both_forms_have_the_same_offsets() {
-        let list = concat!(
-            r#"[["g",{"topic":"t","partition":0},{"next_offset":7,"leader_epoch":2}],"#,
-            r#"["g",{"topic":"t","partition":1},{"next_offset":9,"leader_epoch":null}]]"#,
-        );
-        let offsets = OffsetsByTopic::from_list(serde_json::from_str(list).unwrap());
+    fn offsets_keep_their_bytes() {
+        let at = |partition, offset, epoch| {
+            (PartitionIndex::new(partition), CursorPosition::new(Offset::new(offset).unwrap(), epoch))
+        };
+        let positions = [at(0, 7, Some(LeaderEpoch::new(2))), at(1, 9, None)];
+        let mut offsets = OffsetsByTopic::default();
+        offsets.add(TopicName::new("t").unwrap(), GroupId::new("g").unwrap(), positions);
         assert_eq!(serde_json::to_string(&offsets).unwrap(), r#"{"t":{"g":[[0,7,2],[1,9,null]]}}"#);
-        assert_eq!(serde_json::to_string(&offsets.into_list()).unwrap(), list);
     }
 }

@@ -13,7 +13,7 @@ use crate::security::principal::Principal;
 /// What a call stores in a group.
 #[derive(Debug)]
 pub(super) struct Addition<'c> {
-    /// `None` without accounts, and before cluster version 6.
+    /// `None` without accounts.
     pub(super) caller: Option<Principal>,
     pub(super) member: Option<(&'c MemberId, &'c GroupSubscription)>,
     /// Offsets, each with its metadata.

@@ -43,7 +43,7 @@ pub struct GroupSubscription {
     pub max_poll_interval_ms: i32,
     /// Identifies the request to join. A repeated request changes nothing.
     pub join_id: Option<String>,
-    /// How the member talks to the coordinator. Since cluster version 8.
+    /// How the member talks to the coordinator.
     #[serde(default, skip_serializing_if = "MemberProtocol::is_http")]
     pub protocol: MemberProtocol,
     /// The assignors of a classic member. Only its coordinator has them.

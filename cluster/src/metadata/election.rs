@@ -1,8 +1,7 @@
 //! The rules that give a partition its in-sync replicas and its leader. They follow KIP-966.
 //!
 //! The in-sync replicas and the eligible replicas had all acknowledged records. Only they are elected, unless the
-//! election is unclean. From cluster version 5 on, an eligible replica that has restarted is elected only by
-//! [evidence](super::evidence).
+//! election is unclean. An eligible replica that has restarted is elected only by [evidence](super::evidence).
 //!
 //! | election | when | leader |
 //! |---|---|---|
@@ -75,8 +74,6 @@ impl ElectionKind {
 pub(super) struct Rules<'a> {
     pub(super) nodes: &'a BTreeMap<NodeId, Node>,
     pub(super) config: &'a TopicConfig,
-    /// Whether the cluster version has elections by evidence.
-    pub(super) has_evidence: bool,
 }
 
 impl Rules<'_> {
@@ -112,63 +109,24 @@ impl Rules<'_> {
             NodeState::Stopping => has_successor || Some(node) != leader,
         });
         finish_move(partition);
-        if self.has_evidence {
-            self.tidy_evidence(partition);
-        }
+        self.tidy_evidence(partition);
 
         let elected = self.choose(partition, requested);
         match elected {
-            Some((leader, kind)) => self.elect(partition, leader, kind),
+            Some((leader, kind)) => elect(partition, leader, kind),
             None => partition.leader = partition.leader.filter(|leader| partition.in_sync.contains(leader)),
         }
-        if self.has_evidence {
-            self.tidy_evidence(partition);
-        } else if partition.in_sync.len() >= partition.in_sync_min(self.config) {
-            // The high watermark moves again, beyond what the other replicas have.
-            partition.eligible.clear();
-        }
+        self.tidy_evidence(partition);
         elected.map(|(_, kind)| kind)
-    }
-
-    /// Makes a replica the leader, in a new epoch.
-    pub(super) fn elect(&self, partition: &mut PartitionState, leader: NodeId, kind: ElectionKind) {
-        join_in_sync(partition, leader);
-        partition.leader = Some(leader);
-        partition.leader_epoch = LeaderEpoch::new(partition.leader_epoch.get().saturating_add(1));
-        partition.evidence.is_unconfirmed = self.has_evidence;
-
-        if kind == ElectionKind::Unclean {
-            partition.eligible.clear();
-            partition.evidence.floor = None;
-            partition.evidence.unclean_epoch = Some(partition.leader_epoch).filter(|_| self.has_evidence);
-        }
     }
 
     /// Takes the word of the leader that its in-sync replicas have `tip`. If they are enough, the high watermark moves
     /// without the others.
     pub(super) fn confirm(&self, partition: &mut PartitionState, tip: LogTip) {
-        if self.has_evidence && partition.in_sync.len() >= partition.in_sync_min(self.config) {
+        if partition.in_sync.len() >= partition.in_sync_min(self.config) {
             partition.eligible.clear();
             partition.evidence.is_unconfirmed = false;
             partition.evidence.floor = Some(Floor { leader_epoch: partition.leader_epoch, tip });
-        }
-    }
-
-    /// Notes that a replica may lack acknowledged records. It leaves the in-sync replicas.
-    pub(super) fn distrust(&self, partition: &mut PartitionState, node: NodeId, doubt: Doubt) {
-        if self.has_evidence {
-            leave_in_sync(partition, |replica| replica == node);
-            partition.evidence.doubt(node, doubt);
-            return;
-        }
-
-        // Before cluster version 5, a replica is eligible or not. The last one stays eligible unless records on its
-        // disk are gone.
-        let is_last = partition.in_sync.iter().chain(&partition.eligible).all(|complete| *complete == node);
-        let stays = partition.replicas == [node] || doubt == Doubt::Restarted || (is_last && doubt == Doubt::Unsure);
-        if !stays {
-            partition.in_sync.retain(|replica| *replica != node);
-            partition.eligible.retain(|replica| *replica != node);
         }
     }
 
@@ -245,8 +203,7 @@ impl Rules<'_> {
     /// The leader that an operator or the topic's config asks for, although it may lack records.
     fn choose_unclean(&self, partition: &PartitionState, requested: Option<RequestedElection>) -> Option<NodeId> {
         let reports = &partition.evidence.reports;
-        let have_reported = !self.has_evidence
-            || partition.replicas.iter().all(|node| !self.is_online(*node) || reports.contains_key(node));
+        let have_reported = partition.replicas.iter().all(|node| !self.is_online(*node) || reports.contains_key(node));
         let may_lose = requested == Some(RequestedElection::Unclean) || (self.config.unclean_election && have_reported);
 
         let longest = partition.evidence.longest(&partition.replicas);
@@ -271,6 +228,26 @@ impl Rules<'_> {
     fn is_available(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(Node::is_available)
     }
+}
+
+/// Makes a replica the leader, in a new epoch.
+pub(super) fn elect(partition: &mut PartitionState, leader: NodeId, kind: ElectionKind) {
+    join_in_sync(partition, leader);
+    partition.leader = Some(leader);
+    partition.leader_epoch = LeaderEpoch::new(partition.leader_epoch.get().saturating_add(1));
+    partition.evidence.is_unconfirmed = true;
+
+    if kind == ElectionKind::Unclean {
+        partition.eligible.clear();
+        partition.evidence.floor = None;
+        partition.evidence.unclean_epoch = Some(partition.leader_epoch);
+    }
+}
+
+/// Notes that a replica may lack acknowledged records. It leaves the in-sync replicas.
+pub(super) fn distrust(partition: &mut PartitionState, node: NodeId, doubt: Doubt) {
+    leave_in_sync(partition, |replica| replica == node);
+    partition.evidence.doubt(node, doubt);
 }
 
 /// Ends the move of a partition if all its new replicas are in sync.

@@ -13,7 +13,7 @@ use tidegate_types::{LeaderEpoch, NodeId, Offset};
 /// The number of sound replicas that an election needs, if so many were in sync.
 const WITNESSES: usize = 2;
 
-/// The part of a partition's state that cluster version 5 has added. It is empty in earlier versions.
+/// What the controller knows about the logs of a partition's replicas.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Evidence {

@@ -10,7 +10,7 @@ use tidegate_types::Timestamp;
 /// differ.
 const MARGIN_MS: i64 = 60_000;
 
-/// The earlier numbers of partitions, oldest first. It begins with the first change in cluster version 5.
+/// The earlier numbers of partitions, oldest first.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Growth(Vec<EarlierCount>);

@@ -173,31 +173,6 @@ impl MetadataImage {
             .map(|(topic, index, _)| (topic, index))
     }
 
-    /// Whether the cluster version has elections by evidence and the standing of nodes.
-    pub fn has_evidence(&self) -> bool {
-        self.cluster_version >= super::version::EVIDENCE
-    }
-
-    /// Whether the cluster has version 6, in which all that a caller stores has an owner.
-    pub fn has_owners(&self) -> bool {
-        self.cluster_version >= super::version::OWNERS
-    }
-
-    /// Whether the cluster has version 7, which has transactions.
-    pub fn has_transactions(&self) -> bool {
-        self.cluster_version >= super::version::TRANSACTIONS
-    }
-
-    /// Whether the cluster has version 8, which serves Kafka's clients.
-    pub fn has_kafka(&self) -> bool {
-        self.cluster_version >= super::version::KAFKA
-    }
-
-    /// Whether the cluster has version 9, which has queues.
-    pub fn has_queues(&self) -> bool {
-        self.cluster_version >= super::version::QUEUES
-    }
-
     /// The highest cluster version that the programs of all nodes support.
     pub fn highest_common_version(&self) -> u8 {
         self.nodes.values().map(|node| node.versions().max).min().unwrap_or(0).max(self.cluster_version)
@@ -254,7 +229,7 @@ pub struct Topic {
     pub growth: Growth,
     /// What its logs do not show of their past.
     pub history: Arc<TopicHistory>,
-    /// The user that has created it; `None` without accounts, and before cluster version 6.
+    /// The user that has created it; `None` without accounts.
     pub owner: Option<Principal>,
 }
 

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use tidegate_types::NodeId;
 use uuid::Uuid;
 
-use super::version::{FIRST, Versions};
+use super::version::Versions;
 
 /// A registered node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub struct Node {
     pub client_address: String,
     /// The address for other nodes; `None` if the node accepts no peers.
     pub peer_address: Option<String>,
-    /// The address for Kafka's clients; `None` without that listener, and before cluster version 8.
+    /// The address for Kafka's clients; `None` without that listener.
     pub kafka_address: Option<KafkaAddress>,
     /// The rack, if one is configured.
     pub rack: Option<String>,
@@ -30,19 +30,25 @@ pub struct Node {
     pub directory_id: Uuid,
     /// The index of the node's last registration in the metadata log.
     pub broker_epoch: u64,
-    /// The process that has registered; `None` if it was a program of cluster version 1.
-    pub process: Option<NodeProcess>,
+    /// The process that has registered.
+    pub process: NodeProcess,
     /// Whether the node may lead partitions and be in sync.
     pub state: NodeState,
-    /// The index of the entry that has last registered, fenced or unfenced the node; 0 in cluster version 1.
+    /// The index of the entry that has last registered, fenced or unfenced the node.
     pub since: u64,
     /// Whether an operator has asked that the node leads no partitions. This outlasts restarts.
     pub is_drained: bool,
 }
 
 impl Node {
-    /// A node that is online, without its optional parts.
-    pub(super) fn new(node_id: NodeId, client_address: String, directory_id: Uuid, broker_epoch: u64) -> Self {
+    /// A node that has just registered, without its optional parts. It is fenced.
+    pub(super) fn new(
+        node_id: NodeId,
+        client_address: String,
+        directory_id: Uuid,
+        broker_epoch: u64,
+        process: NodeProcess,
+    ) -> Self {
         Self {
             node_id,
             client_address,
@@ -51,21 +57,21 @@ impl Node {
             rack: None,
             directory_id,
             broker_epoch,
-            process: None,
-            state: NodeState::Online,
-            since: 0,
+            process,
+            state: NodeState::Fenced,
+            since: broker_epoch,
             is_drained: false,
         }
     }
 
     /// What the node is configured to do.
     pub fn roles(&self) -> Roles {
-        self.process.as_ref().map_or(Roles::BOTH, |process| process.roles)
+        self.process.roles
     }
 
     /// The cluster versions that the node's program supports.
     pub fn versions(&self) -> Versions {
-        self.process.as_ref().map_or(Versions { min: FIRST, max: FIRST }, |process| process.versions)
+        self.process.versions
     }
 
     /// Whether the node should get leaders and new replicas.
@@ -147,6 +153,18 @@ pub struct NodeProcess {
 }
 
 impl NodeProcess {
+    /// A process of this program with the default roles, which knows nothing about how the previous one stopped.
+    pub(crate) fn new(id: Uuid) -> Self {
+        Self {
+            id,
+            boot_id: None,
+            after_clean_stop: false,
+            roles: Roles::BOTH,
+            versions: Versions::SUPPORTED,
+            release: env!("CARGO_PKG_VERSION").to_owned(),
+        }
+    }
+
     /// Whether writes of the `previous` process that were not synced may be lost. A killed process loses none; a
     /// machine that went down does.
     pub(super) fn may_lack_unsynced(&self, previous: Option<&Self>) -> bool {

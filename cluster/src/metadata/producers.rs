@@ -77,12 +77,11 @@ impl Producers {
         self.counts.get(owner).copied().unwrap_or(0)
     }
 
-    /// How many names an owner may have now. Without `has_owners` (cluster version 6), and without accounts, it may
-    /// take all.
-    pub(crate) fn limit_of(&self, owner: &Principal, has_owners: bool) -> usize {
+    /// How many names an owner may have now. Without accounts, it may take all.
+    pub(crate) fn limit_of(&self, owner: &Principal) -> usize {
         let held = self.count_of(owner);
         let free = limits::BOUND_PRODUCERS_MAX.saturating_sub(self.names.len());
-        if has_owners && *owner != Principal::ANONYMOUS { share(held, free) } else { held + free }
+        if *owner != Principal::ANONYMOUS { share(held, free) } else { held + free }
     }
 
     /// The epochs of the bound names, by producer id.
@@ -113,7 +112,6 @@ impl Producers {
         name: &str,
         producer: Producer,
         secret: Option<ClusterSecret>,
-        has_owners: bool,
     ) -> Result<(), CommandRejection> {
         let known = self.names.get(name);
         let is_allowed = match known.filter(|_| epoch_in_batch(producer.epoch) != 0) {
@@ -127,7 +125,7 @@ impl Producers {
             return Err(CommandRejection::ProducerChanged);
         }
         let (owner, _) = owner_and_name(name);
-        if known.is_none() && self.count_of(&owner) >= self.limit_of(&owner, has_owners) {
+        if known.is_none() && self.count_of(&owner) >= self.limit_of(&owner) {
             return Err(CommandRejection::TooManyProducers);
         }
         self.remove(name, secret);

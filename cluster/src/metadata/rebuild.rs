@@ -6,9 +6,10 @@ use std::sync::Arc;
 use tidegate_storage::inspect::LostMetadata;
 use tidegate_storage::kv::KvStore;
 use tidegate_types::Timestamp;
+use uuid::Uuid;
 
 use super::command::{Command, CommandResult};
-use super::image::ClusterSecret;
+use super::image::{ClusterSecret, NodeProcess};
 use super::quorum::{
     Bootstrap, MetadataQuorum as _, QuorumError, RaftConfig, RaftQuorum, RaftSnapshotPolicy, RaftTimeouts,
 };
@@ -48,8 +49,11 @@ async fn write(lost: &LostMetadata, quorum: &RaftQuorum, now: Timestamp) -> Resu
         peer_address: None,
         rack: None,
         directory_id: identity.directory_id,
-        process: None,
+        process: NodeProcess::new(Uuid::new_v4()),
     };
+    let since = commit(quorum, node).await?;
+    // Only a node that is online leads the new partitions, and only the epochs of a leader can be raised.
+    let online = Command::UnfenceNode { node_id: identity.node_id, since, lost: Vec::new(), failed: Vec::new() };
     let topics = lost.topics().iter().map(|topic| Command::CreateTopic {
         id: topic.id,
         name: topic.name.clone(),
@@ -61,10 +65,16 @@ async fn write(lost: &LostMetadata, quorum: &RaftQuorum, now: Timestamp) -> Resu
         owner: None,
     });
     let epochs = Command::RaiseLeaderEpochs { leader: identity.node_id, above: lost.last_epoch() };
-    for command in std::iter::once(node).chain(topics).chain([epochs]) {
-        if let CommandResult::Refused(refusal) = quorum.propose(command).await? {
-            return Err(QuorumError::Start(refusal.to_string()));
-        }
+    for command in std::iter::once(online).chain(topics).chain([epochs]) {
+        commit(quorum, command).await?;
     }
     Ok(())
+}
+
+/// Returns the index of the command's entry. A rejection is an error.
+async fn commit(quorum: &RaftQuorum, command: Command) -> Result<u64, QuorumError> {
+    match quorum.propose(command).await? {
+        CommandResult::Done { version } => Ok(version),
+        CommandResult::Refused(refusal) => Err(QuorumError::Start(refusal.to_string())),
+    }
 }

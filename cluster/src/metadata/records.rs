@@ -18,7 +18,6 @@ use super::image::{
     Producer, Reassignment, Topic,
 };
 use super::queue::QueueDefinition;
-use super::version;
 use crate::security::entry::AccountRecord;
 use crate::security::outbox::WaitingEvent;
 use crate::security::principal::Principal;
@@ -31,10 +30,9 @@ pub(super) struct ClusterRecord {
     pub(super) claimed_producers: i64,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) retired_epoch: i64,
-    /// `None` until the configs are seeded. A cluster of an older version has none and gets them at its next start.
+    /// `None` until the configs are seeded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) config: Option<BTreeMap<String, String>>,
-    #[serde(default = "version::first", skip_serializing_if = "version::is_first")]
     pub(super) version: u8,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) reassignments: BTreeMap<u64, Reassignment>,
@@ -79,11 +77,9 @@ pub(super) struct NodeRecord {
     rack: Option<String>,
     directory_id: Uuid,
     broker_epoch: u64,
-    #[serde(default, skip_serializing_if = "is_default")]
-    process: Option<NodeProcess>,
+    process: NodeProcess,
     #[serde(default, skip_serializing_if = "is_default")]
     state: NodeState,
-    #[serde(default, skip_serializing_if = "is_default")]
     since: u64,
     #[serde(default, skip_serializing_if = "is_default")]
     is_drained: bool,

@@ -74,10 +74,7 @@ impl LogTask {
         tasks: DirectoryTasks,
     ) -> Self {
         let mut leader = Leader::new(assignment, config.borrow().durability, &log);
-        // Programs before cluster version 5 save the log's end in its place when they stop.
-        if context.metadata.borrow().image.has_evidence() {
-            leader.restore(log.saved_high_watermark());
-        }
+        leader.restore(log.saved_high_watermark());
 
         let memory = MemoryShare::new(Arc::clone(&context.memory), log.producers(), Instant::now());
         Self {

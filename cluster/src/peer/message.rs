@@ -2,7 +2,7 @@
 //! whose format depends on the kind of call.
 //!
 //! ```text
-//!   version (1 byte, = 1) │ length of the head (4, big-endian) │ head (JSON) │ body
+//!   version (1 byte, = 2) │ length of the head (4, big-endian) │ head (JSON) │ body
 //! ```
 //!
 //! Unknown fields are ignored. An unknown kind of call is answered with [`PeerError::UnknownKind`]. Each head names the
@@ -16,7 +16,10 @@ use tidegate_types::NodeId;
 use uuid::Uuid;
 
 /// The version of all messages. Nodes compare their versions when they connect.
-pub const VERSION: u8 = 1;
+///
+/// Development builds used version 1. They also claim to support cluster version 1, by which they mean other rules, so
+/// they must be refused before they can join.
+pub const VERSION: u8 = 2;
 /// A head has only a few ids, so a longer one is damaged.
 const HEAD_BYTES_MAX: usize = 64 << 10;
 const PREFIX_BYTES: usize = 1 + 4;
@@ -90,11 +93,11 @@ pub enum Kind {
     Partition,
     /// A node calls the coordinator of groups on behalf of a client.
     Group,
-    /// A node calls the coordinator of transactions. Since cluster version 7.
+    /// A node calls the coordinator of transactions.
     Transaction,
-    /// A member asks the controller how far the members have copied the metadata. Since cluster version 8.
+    /// A member asks the controller how far the members have copied the metadata.
     Progress,
-    /// A node calls the coordinator of queues. Since cluster version 9.
+    /// A node calls the coordinator of queues.
     Queue,
     /// A kind that only newer versions know.
     #[serde(other)]
@@ -269,11 +272,11 @@ mod tests {
         }
     }
 
-    /// The encoding is that of earlier versions.
+    /// The encoding does not change.
     #[test]
     fn a_request_keeps_its_bytes() {
         let head = br#"{"kind":"raft_vote","from":{"node_id":1,"store_id":"00000000-0000-0000-0000-000000000001"},"to":{"node_id":2,"store_id":"00000000-0000-0000-0000-000000000002"}}"#;
-        let expected = [&[1, 0, 0, 0, u8::try_from(head.len()).unwrap()], head.as_slice(), b"body"].concat();
+        let expected = [&[2, 0, 0, 0, u8::try_from(head.len()).unwrap()], head.as_slice(), b"body"].concat();
         assert_eq!(request().encode(), expected);
     }
 
@@ -281,7 +284,7 @@ mod tests {
     #[test]
     fn newer_nodes_are_understood() {
         let newer = br#"{"kind":"raft_transfer_leader","hops":3,"from":{"node_id":1,"store_id":"00000000-0000-0000-0000-000000000001","zone":"b"},"to":{"node_id":2,"store_id":"00000000-0000-0000-0000-000000000002"}}"#;
-        let message = Bytes::from([&[1, 0, 0, 0, u8::try_from(newer.len()).unwrap()], newer.as_slice()].concat());
+        let message = Bytes::from([&[2, 0, 0, 0, u8::try_from(newer.len()).unwrap()], newer.as_slice()].concat());
         let decoded = PeerRequest::decode(&message).unwrap();
         assert_eq!((decoded.kind, decoded.from, decoded.to), (Kind::Unknown, node(1), node(2)));
     }
@@ -294,9 +297,9 @@ mod tests {
             assert!(PeerRequest::decode(&message.slice(..end)).is_err(), "cut at {end}");
         }
         let lie = |prefix: [u8; 5]| PeerRequest::decode(&Bytes::from([&prefix, &message[5..]].concat()));
-        assert_eq!(lie([2, 0, 0, 0, 1]), Err(MessageError::Version(2)));
-        assert_eq!(lie([1, 255, 255, 255, 255]), Err(MessageError::HeadTooLong(0xffff_ffff)));
-        assert!(matches!(lie([1, 0, 0, 0, 3]), Err(MessageError::Head(_))));
+        assert_eq!(lie([3, 0, 0, 0, 1]), Err(MessageError::Version(3)));
+        assert_eq!(lie([2, 255, 255, 255, 255]), Err(MessageError::HeadTooLong(0xffff_ffff)));
+        assert!(matches!(lie([2, 0, 0, 0, 3]), Err(MessageError::Head(_))));
     }
 
     proptest! {

@@ -71,11 +71,11 @@ pub(crate) enum ReplicaCall {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         trouble: Option<Trouble>,
     },
-    /// Asks for the leader's idempotency keys and producers. Only cluster version 5 has this.
+    /// Asks for the leader's idempotency keys and producers.
     Producers,
 }
 
-/// Why a follower has not stored the last batches. Earlier programs ignore it.
+/// Why a follower has not stored the last batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Trouble {

@@ -10,7 +10,6 @@ use tokio::time::{Instant, sleep};
 
 use super::registry::PartitionRegistry;
 use crate::error::Error;
-use crate::metadata::version;
 
 /// Logs that are settled at the same time while the journal takes no appends. Otherwise they are settled one by one,
 /// which delays the journal's own syncs least.
@@ -19,14 +18,11 @@ const URGENT_SETTLING_MAX: usize = 8;
 impl PartitionRegistry {
     pub(super) async fn maintain_journal(self: Arc<Self>) {
         let work = Arc::new(Notify::new());
-        let mut metadata = self.metadata.clone();
         let woken = Arc::clone(&work);
         self.store.journal().on_work(move || woken.notify_one());
         loop {
-            // Until the upgrade is finalized, the previous program must be able to use the directory.
-            let is_allowed = metadata.borrow_and_update().image.cluster_version >= version::JOURNAL;
             let store = Arc::clone(&self.store);
-            let bytes = if is_allowed { self.config.journal_bytes } else { 0 };
+            let bytes = self.config.journal_bytes;
             let maintain = tokio::task::spawn_blocking(move || store.maintain_journal(bytes));
             let (maintained, settled) = tokio::join!(maintain, self.settle_due());
             if let Ok(Err(error)) = maintained {
@@ -37,7 +33,6 @@ impl PartitionRegistry {
                     () = work.notified() => {}
                     // A partition that is being opened cannot be found yet.
                     () = sleep(self.config.mending_backoff), if !self.store.journal().due().is_empty() => {}
-                    Ok(()) = metadata.changed(), if !is_allowed => {}
                 }
             }
         }

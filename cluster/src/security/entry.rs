@@ -1,7 +1,5 @@
 //! The entries of the accounts, as the metadata and a backup store them.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
 use tidegate_types::Timestamp;
 use uuid::Uuid;
@@ -10,7 +8,6 @@ use super::acl::Acl;
 use super::password::Password;
 use super::principal::Principal;
 use super::quota::Rate;
-use super::scope::Scope;
 use super::token::Token;
 
 /// A user that the cluster knows itself.
@@ -52,28 +49,11 @@ pub enum AccountEntry {
     /// A user, with the hash of its password.
     User(User),
     /// A key or a token, with the hash of its secret.
-    #[serde(alias = "bound_token")]
     Token(Token),
     /// An ACL.
     Acl(Acl),
     /// The quota of a principal.
     Quota(Principal, Rate),
-}
-
-impl AccountEntry {
-    /// Its text in a backup. An older node would drop a token's rules for records, so such a token has a name that the
-    /// node refuses.
-    ///
-    /// # Errors
-    /// Those of the encoder.
-    pub fn to_text(&self) -> serde_json::Result<String> {
-        match self {
-            Self::Token(token) if token.scope.as_ref().is_some_and(Scope::binds_records) => {
-                serde_json::to_string(&BTreeMap::from([("bound_token", token)]))
-            }
-            _ => serde_json::to_string(self),
-        }
-    }
 }
 
 /// Consecutive entries of a backup.

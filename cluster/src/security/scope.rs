@@ -36,7 +36,7 @@ impl NamePattern {
     }
 }
 
-/// What each record that a token writes must have. Cluster version 9 has it.
+/// What each record that a token writes must have.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WriteRule {
     /// The key, or its prefix.
@@ -97,7 +97,7 @@ pub struct Scope {
     /// The groups.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<NamePattern>,
-    /// The transactional ids. Cluster version 7 has them.
+    /// The transactional ids.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub transactional_ids: Vec<NamePattern>,
     /// Whether the operations apply to the cluster.
@@ -106,7 +106,7 @@ pub struct Scope {
     /// What its records must have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub writes: Option<WriteRule>,
-    /// It reads only records for which this CEL expression is true. Cluster version 9 has it.
+    /// It reads only records for which this CEL expression is true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub filter: Option<String>,
 }

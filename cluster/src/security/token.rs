@@ -122,7 +122,7 @@ pub enum TokenKind {
         /// The latest time for that request.
         redeem_by: Timestamp,
     },
-    /// It stands for its caller in any number of requests to one path. Cluster version 6 has it.
+    /// It stands for its caller in any number of requests to one path.
     ReusableTicket {
         /// The path of those requests.
         path: String,

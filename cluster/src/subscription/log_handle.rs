@@ -18,7 +18,6 @@ use crate::error::{Error, InvalidCursor};
 use crate::forward::{Generation, Log, Seen};
 use crate::metadata::history::TopicHistory;
 use crate::metadata::image::Topic;
-use crate::metadata::version;
 use crate::partition::Found;
 use crate::stored::ReadRange;
 
@@ -132,13 +131,10 @@ impl LogHandle {
         Ok(history.tombstone_floor(self.version.partition))
     }
 
-    /// Whether [`LogHandle::tombstone_floor`] can rise. Nodes before cluster version 6 cannot read a cursor with a
-    /// floor.
+    /// Whether [`LogHandle::tombstone_floor`] can rise.
     pub fn has_tombstone_floor(&self) -> bool {
         let image = &self.context.metadata.borrow().image;
-        let is_compacted =
-            image.topic(self.id().topic.as_str()).is_some_and(|topic| topic.config.cleanup_policy.compact);
-        is_compacted && image.cluster_version >= version::OWNERS
+        image.topic(self.id().topic.as_str()).is_some_and(|topic| topic.config.cleanup_policy.compact)
     }
 
     /// The topic's current `value.encoding`.

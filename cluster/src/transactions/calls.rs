@@ -45,7 +45,7 @@ pub(crate) enum Call {
         #[serde(skip)]
         connection: Option<ClientConnection>,
     },
-    /// Returns `Names` with this name, or with all. Since cluster version 8.
+    /// Returns `Names` with this name, or with all.
     Names { only: Option<TransactionalId> },
     /// Returns those that will never commit.
     FindOrphans { open: Vec<OpenInPartition> },
@@ -77,7 +77,6 @@ impl Call {
 }
 
 /// A call for a client that knows its producer id and epoch. It returns `Producer`, with those for the next call.
-/// Since cluster version 8.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum KafkaCall {
@@ -214,7 +213,7 @@ pub(crate) struct Write {
     pub(crate) online_since: Option<u64>,
     pub(crate) batches: Vec<PlannedBatch>,
     pub(crate) offsets: Option<PlannedOffsets>,
-    /// The partition of `__queue_state` in which it acknowledges records. Since cluster version 9.
+    /// The partition of `__queue_state` in which it acknowledges records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) receipts: Option<PartitionRef>,
 }

@@ -9,7 +9,7 @@
 //! | 10,001 | the holder: i64 epoch (0 for a slot, −1 for Kafka's clients), user |
 //! | 10,002 | the transaction: i16 epoch, user, i8 reason of the abort (−1 for none), i32 steps, i8 flags |
 //! | 10,003 | for each partition: the id of its topic, i64 first offset and i64 end of the records (−1 for none) |
-//! | 10,004 | i64 and i16: the id and epoch that a client has given up for these. Since cluster version 8 |
+//! | 10,004 | i64 and i16: the id and epoch that a client has given up for these |
 
 use std::time::Duration;
 

@@ -18,6 +18,7 @@ use tidegate_cli::signals::Signals;
 use tidegate_cli::terminal::output::Output;
 use tidegate_cli::{Failure, Invocation, status_text};
 use tidegate_client::{Client, ClusterDescription, RequestHeaders};
+use tidegate_storage::files::directory_check::check_format;
 
 use super::config::load_file;
 use super::serve::keep_files_private;
@@ -86,6 +87,10 @@ pub(super) fn run(arguments: &DevArguments, invocation: &Invocation) -> Result<(
 
 fn start(arguments: &DevArguments, output: &Output, nodes: &mut Vec<NodeProcess>) -> Result<(), Failure> {
     let root = std::path::absolute(&arguments.data_dir).map_err(failed(&arguments.data_dir))?;
+    for id in 1..=arguments.nodes {
+        check_format(&tidegate_storage::io::RealIo, &root.join(format!("{id}/data")))
+            .map_err(|error| Failure::Local(error.to_string()))?;
+    }
     fs::create_dir_all(&root).map_err(failed(&root))?;
     let secret = random_uuid().map_err(|error| Failure::Local(error.to_string()))?;
     keep_or_write(&root.join("secret"), &format!("{}\n", secret.simple()))?;
@@ -206,7 +211,7 @@ async fn watch(nodes: &mut [NodeProcess], output: &Output) -> Result<(), Failure
     }
     for node in nodes.iter_mut() {
         node.was_ready = true;
-        // The file of an earlier release has no Kafka listener.
+        // The user may have removed the Kafka listener from the file.
         let kafka = load_file(&node.folder.join("node.toml")).ok().and_then(|loaded| loaded.config.kafka);
         let kafka = kafka.map(|kafka| format!("  kafka {}", kafka.address)).unwrap_or_default();
         output.text(&format!("node {}  {}{kafka}  {}", node.id, node.url, node.folder.display()))?;

@@ -7,6 +7,7 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
+pub use super::directory_identity::check_format;
 use super::partition_metadata::partition_of;
 use super::segment_files::parse_file_name;
 use crate::Error;
@@ -17,24 +18,28 @@ const CURRENT: &str = "metadata/CURRENT";
 /// Names that the message lists.
 const NAMED: usize = 3;
 
-/// Refuses a directory with foreign files, and one that has partitions but no metadata. An empty or missing directory
-/// is accepted. `lost+found`, which file systems create, and empty folders do not count.
+/// Refuses a directory of another format version, one with foreign files, and one that has partitions but no metadata.
+/// An empty or missing directory is accepted. `lost+found`, which file systems create, and empty folders do not count.
 ///
 /// # Errors
 /// [`Error::Directory`].
 pub fn check_place(io: &dyn Io, root: &Path) -> Result<(), Error> {
+    check_format(io, root)?;
     check_metadata(io, root)?;
     // If the directory cannot be listed, opening it fails too, with the reason.
     let Ok(entries) = io.list(root) else { return Ok(()) };
     if has_metadata(io, root) || entries.iter().any(|entry| entry.name == "meta.properties") {
         return Ok(());
     }
-    let is_empty = |name: &str| io.list(&root.join(name)).is_ok_and(|entries| entries.is_empty());
+    let has_only = |folder: &str, files: &[&str]| {
+        io.list(&root.join(folder)).is_ok_and(|entries| entries.iter().all(|it| files.contains(&it.name.as_str())))
+    };
     let is_nothing = |name: &str, is_dir: bool| match (name, is_dir) {
         ("lost+found", true) => true,
         // These files are left by an interrupted first start.
         (".lock" | "meta.properties.tmp", false) => true,
-        _ => is_dir && is_empty(name),
+        ("journal", true) => has_only(name, &["checkpoint", "checkpoint.tmp"]),
+        _ => is_dir && has_only(name, &[]),
     };
     let mut foreign: Vec<_> = entries
         .iter()
@@ -125,6 +130,8 @@ mod tests {
             (&[][..], &[][..], None),
             (&[], &["lost+found", "empty"], None),
             (&[".lock", "meta.properties.tmp"], &["lost+found"], None),
+            (&[".lock", "journal/checkpoint"], &["journal"], None),
+            (&["journal/monday.txt"], &["journal"], Some("it holds journal.\n")),
             (&[".lock", "meta.properties", "notes.txt"], &[], None),
             (&["metadata/CURRENT", "orders-0/partition.metadata"], &["metadata", "orders-0"], None),
             (&["notes.txt"], &["lost+found"], Some("it holds notes.txt.\n")),

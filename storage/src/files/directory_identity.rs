@@ -9,11 +9,8 @@ use uuid::Uuid;
 use crate::Error;
 use crate::io::{Io, Lock, read_small, write_atomically};
 
-/// The format version of a data directory that has never had a journal. A node refuses versions that it does not know.
-pub const FIRST_FORMAT: u32 = 1;
-/// The format version of a data directory that has `journal/`. After a crash its segments may lack acknowledged
-/// records.
-pub const JOURNAL_FORMAT: u32 = 2;
+/// The format version of all files in a data directory. Development builds wrote 1 and 2, which no release reads.
+const FORMAT: u32 = 3;
 
 /// The ids in `meta.properties`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,12 +21,37 @@ pub struct DirectoryIdentity {
     pub directory_id: Uuid,
     /// The cluster; `None` until the node has joined one.
     pub cluster_id: Option<ClusterId>,
-    /// The version of all files in the directory.
-    pub format: u32,
 }
 
-/// Locks the data directory for this process.
+/// Refuses a data directory that has another format version. Call this before anything in it is written, even the lock
+/// file. An identity that is missing or unreadable passes, because opening the directory reports that.
+///
+/// # Errors
+/// [`Error::Directory`].
+pub fn check_format(io: &dyn Io, root: &Path) -> Result<(), Error> {
+    let bytes = read_small(io, &root.join("meta.properties")).ok().flatten().unwrap_or_default();
+    format_in(&String::from_utf8_lossy(&bytes)).map_or(Ok(()), |format| check_known(root, format))
+}
+
+fn format_in(properties: &str) -> Option<u32> {
+    properties.lines().find_map(|line| line.strip_prefix("tidegate.format="))?.parse().ok()
+}
+
+fn check_known(root: &Path, format: u32) -> Result<(), Error> {
+    let reason = match format {
+        FORMAT => return Ok(()),
+        1 | 2 => format!(
+            "it was written by a development build (format version {format}), and this program cannot read it. \
+             Nothing was changed.\n  Move the directory away or delete it, or choose another one with --data-dir"
+        ),
+        _ => format!("its format version is {format}; this program reads version {FORMAT}. Nothing was changed"),
+    };
+    Err(refuse(root, &reason))
+}
+
+/// Locks the data directory for this process, unless it has another format version.
 pub(crate) fn lock_root(io: &dyn Io, root: &Path) -> Result<Box<dyn Lock>, Error> {
+    check_format(io, root)?;
     let path = root.join(".lock");
     io.lock(&path).map_err(|source| match source.kind() {
         std::io::ErrorKind::WouldBlock => refuse(root, "another process has it open"),
@@ -41,8 +63,8 @@ pub(crate) fn write_identity(io: &dyn Io, root: &Path, identity: &DirectoryIdent
     let path = root.join("meta.properties");
     let cluster = identity.cluster_id.map_or_else(String::new, |id| format!("cluster.id={id}\n"));
     let text = format!(
-        "version=1\ntidegate.format={}\nnode.id={}\ndirectory.id={}\n{cluster}",
-        identity.format, identity.node_id, identity.directory_id
+        "version=1\ntidegate.format={FORMAT}\nnode.id={}\ndirectory.id={}\n{cluster}",
+        identity.node_id, identity.directory_id
     );
     write_atomically(io, &path, text.as_bytes()).map_err(Error::io("write", &path))
 }
@@ -54,16 +76,9 @@ pub(crate) fn read_identity(io: &dyn Io, root: &Path) -> Result<Option<Directory
     };
     let text = String::from_utf8_lossy(&bytes);
     let properties: BTreeMap<_, _> = text.lines().filter_map(|line| line.split_once('=')).collect();
-    let format = match properties.get("tidegate.format").and_then(|version| version.parse::<u32>().ok()) {
-        Some(known @ FIRST_FORMAT..=JOURNAL_FORMAT) => known,
-        Some(other) => {
-            return Err(refuse(
-                root,
-                &format!("its format version is {other}; this program reads versions up to {JOURNAL_FORMAT}"),
-            ));
-        }
-        None => return Err(refuse(root, "meta.properties names no format version: this is no directory of ours")),
-    };
+    let format = format_in(&text)
+        .ok_or_else(|| refuse(root, "meta.properties names no format version: this is no directory of ours"))?;
+    check_known(root, format)?;
     let parsed = || {
         Some(DirectoryIdentity {
             node_id: NodeId::new(properties.get("node.id")?.parse().ok()?),
@@ -72,7 +87,6 @@ pub(crate) fn read_identity(io: &dyn Io, root: &Path) -> Result<Option<Directory
                 Some(id) => Some(ClusterId::new(id.parse().ok()?)),
                 None => None,
             },
-            format,
         })
     };
     parsed().map(Some).ok_or_else(|| Error::Corrupt {

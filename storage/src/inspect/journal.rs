@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::finding::{Finding, Kind};
 use crate::Error;
-use crate::files::directory_identity::{JOURNAL_FORMAT, read_identity};
+use crate::files::directory_identity::read_identity;
 use crate::files::shutdown_marker;
 use crate::files::suspect_segments::SuspectSegments;
 use crate::io::Io;
@@ -52,9 +52,9 @@ pub(super) fn root_of(directory: &Path) -> &Path {
         .map_or(Path::new("/"), |parent| if parent.as_os_str().is_empty() { Path::new(".") } else { parent })
 }
 
-/// Whether the format version of the data directory is one with a journal.
+/// Whether `root` must have a journal: it is a data directory, and not just a folder with copied partitions.
 fn has_journal(io: &dyn Io, root: &Path) -> bool {
-    read_identity(io, root).is_ok_and(|identity| identity.is_some_and(|identity| identity.format >= JOURNAL_FORMAT))
+    read_identity(io, root).is_ok_and(|identity| identity.is_some())
 }
 
 /// Removes the marker of a clean shutdown. A copy of the directory may have left out the empty journal, which is needed

@@ -19,10 +19,11 @@ use uuid::Uuid;
 use crate::Error;
 use crate::files::checkpoint::{FIRST_DIRTY, HIGH_WATERMARK, LOG_START, RECOVERY_POINT, read_offsets, write_offsets};
 use crate::files::directory_check::{has_metadata, is_partition};
-use crate::files::directory_identity::{DirectoryIdentity, FIRST_FORMAT, lock_root, read_identity, write_identity};
+use crate::files::directory_identity::{DirectoryIdentity, check_format, lock_root, read_identity, write_identity};
 use crate::files::leader_epochs::LeaderEpochs;
 use crate::files::partition_metadata::{METADATA, parse_topic_id, partition_of, write_topic_id};
 use crate::io::{Io, Lock, read_small};
+use crate::journal::Journal;
 use crate::kv::KvStore;
 
 const NEW: &str = "metadata.new";
@@ -78,6 +79,7 @@ impl LostMetadata {
     pub fn look(io: Arc<dyn Io>, root: &Path) -> Result<Self, Error> {
         let refuse = |reason: String| Error::Directory { path: root.to_owned(), reason };
         let entries = io.list(root).map_err(Error::io("list", root))?;
+        check_format(io.as_ref(), root)?;
         if has_metadata(io.as_ref(), root) {
             let reason = "its metadata/ is there. If it is damaged, move it away first; it is made again only where there is none";
             return Err(refuse(reason.to_owned()));
@@ -102,12 +104,7 @@ impl LostMetadata {
             return Err(refuse("it has no partitions that metadata could be made from".to_owned()));
         }
         let lock = lock_root(io.as_ref(), root)?;
-        let drawn = DirectoryIdentity {
-            node_id: NodeId::new(1),
-            directory_id: Uuid::new_v4(),
-            cluster_id: None,
-            format: FIRST_FORMAT,
-        };
+        let drawn = DirectoryIdentity { node_id: NodeId::new(1), directory_id: Uuid::new_v4(), cluster_id: None };
         let identity = read_identity(io.as_ref(), root)?.unwrap_or(drawn);
         // This file only shows whether the topic was compacted; damage in it is repaired elsewhere.
         let compacted = read_offsets(io.as_ref(), &root.join(FIRST_DIRTY)).unwrap_or_default();
@@ -199,6 +196,10 @@ impl LostMetadata {
         self.forget_missing()?;
         for (directory, topic) in &self.missing_ids {
             write_topic_id(self.io.as_ref(), directory, *topic)?;
+        }
+        if read_identity(self.io.as_ref(), &self.root)?.is_none() {
+            // Only the partitions may be left, and a directory with an identity must have a journal.
+            Journal::create(self.io.as_ref(), &self.root)?;
         }
         write_identity(
             self.io.as_ref(),

@@ -16,7 +16,7 @@ use super::repair_plan::{RebuiltIndex, RepairAction, RepairPlan, plan};
 use crate::Error;
 use crate::compaction::finish_interrupted;
 use crate::files::checkpoint::{FIRST_DIRTY, HIGH_WATERMARK, LOG_START, RECOVERY_POINT, read_offsets, write_offsets};
-use crate::files::directory_identity::read_identity;
+use crate::files::directory_identity::{check_format, read_identity};
 use crate::files::partition_metadata::partition_of;
 use crate::files::segment_files::file_name;
 use crate::io::{Io, Lock};
@@ -53,13 +53,14 @@ impl Repair {
         if !is_data_directory(io.as_ref(), &root)? {
             return Err(refuse("no node has made this its data directory, so there is nothing to repair it by"));
         }
+        check_format(io.as_ref(), &root)?;
         let lock = root.join(".lock");
         let lock = io.lock(&lock).map_err(|source| match source.kind() {
             std::io::ErrorKind::WouldBlock => refuse("a node has it open; stop the node first"),
             _ => Error::Io { action: "lock", path: lock, source },
         })?;
         match read_identity(io.as_ref(), &root) {
-            // A damaged file is repaired. Of another format version, the other files cannot be read.
+            // A damaged file is repaired. Without a format version, the other files cannot be read.
             Err(error @ Error::Directory { .. }) => return Err(error),
             Err(error @ Error::Io { .. }) => return Err(error),
             _ => {}

@@ -31,26 +31,16 @@ fn with_advice(error: Error, root: &Path) -> Error {
 }
 
 impl Journal {
-    /// Reads the checkpoint of the journal in the data directory `root`. `must_exist` says that the last node has left
-    /// one.
+    /// Reads the checkpoint of the journal in the data directory `root`.
     ///
     /// # Errors
     /// [`Error::Corrupt`] if the checkpoint is damaged or lost; [`Error::Io`].
-    pub(crate) fn open(
-        io: Arc<dyn Io>,
-        root: &Path,
-        must_exist: bool,
-        suspects: Arc<SuspectSegments>,
-    ) -> Result<Self, Error> {
+    pub(crate) fn open(io: Arc<dyn Io>, root: &Path, suspects: Arc<SuspectSegments>) -> Result<Self, Error> {
         let directory = root.join(DIRECTORY);
         let checkpoint = Checkpoint::read(io.as_ref(), &directory).map_err(|error| with_advice(error, root))?;
-        if checkpoint.is_some() {
-            // The last process may have been killed before this sync.
-            io.sync_dir(&directory).map_err(Error::io("sync directory", &directory))?;
-        } else if must_exist {
-            return Err(with_advice(checkpoint::lost(&directory), root));
-        }
-        let checkpoint = checkpoint.unwrap_or_default();
+        let checkpoint = checkpoint.ok_or_else(|| with_advice(checkpoint::lost(&directory), root))?;
+        // The last process may have been killed before this sync.
+        io.sync_dir(&directory).map_err(Error::io("sync directory", &directory))?;
         let phase = if checkpoint.files == 0 { Phase::Empty } else { Phase::Closed };
         Ok(Self {
             io,

@@ -13,8 +13,7 @@
 //! ```
 //!
 //! An entry has: base offset, end, bytes, largest timestamp, CRC-32C of `.index` and of `.timeindex`, and the arrivals
-//! of the segment's first and last append (ms of the wall clock). The last segment may have grown since. Version 0 has
-//! no arrivals and can still be read.
+//! of the segment's first and last append (ms of the wall clock). The last segment may have grown since.
 //!
 //! Kafka has no such file, and ignores it. A start reads segments without an entry, and those whose checksums are
 //! `ffffffff`.
@@ -54,7 +53,7 @@ pub(crate) struct ManifestEntry {
     /// `i64::MIN` without a batch.
     pub(crate) max_timestamp: i64,
     pub(crate) sums: IndexChecksums,
-    /// Unknown without a batch, and in version 0.
+    /// Unknown without a batch.
     pub(crate) arrivals: Arrivals,
 }
 
@@ -113,17 +112,15 @@ pub(crate) fn parse(bytes: &[u8]) -> Option<Vec<ManifestEntry>> {
         return None;
     }
     let mut lines = body.lines();
-    let has_arrivals = match lines.next()? {
-        "0" => false,
-        "1" => true,
-        _ => return None,
-    };
+    if lines.next()? != "1" {
+        return None;
+    }
     let count: usize = lines.next()?.parse().ok()?;
-    let entries = lines.map(|line| parse_line(line, has_arrivals)).collect::<Option<Vec<_>>>()?;
+    let entries = lines.map(parse_line).collect::<Option<Vec<_>>>()?;
     (entries.len() == count).then_some(entries)
 }
 
-fn parse_line(line: &str, has_arrivals: bool) -> Option<ManifestEntry> {
+fn parse_line(line: &str) -> Option<ManifestEntry> {
     let mut words = line.split(' ');
     let base = Offset::new(words.next()?.parse().ok()?)?;
     let end = Offset::new(words.next()?.parse().ok()?)?;
@@ -131,11 +128,7 @@ fn parse_line(line: &str, has_arrivals: bool) -> Option<ManifestEntry> {
     let max_timestamp = words.next()?.parse().ok()?;
     let index = u32::from_str_radix(words.next()?, 16).ok()?;
     let times = u32::from_str_radix(words.next()?, 16).ok()?;
-    let arrivals = if has_arrivals {
-        Arrivals { first: words.next()?.parse().ok()?, last: words.next()?.parse().ok()? }
-    } else {
-        Arrivals::NONE
-    };
+    let arrivals = Arrivals { first: words.next()?.parse().ok()?, last: words.next()?.parse().ok()? };
     let sums = IndexChecksums { index, times };
     (words.next().is_none() && base <= end).then_some(ManifestEntry { base, end, bytes, max_timestamp, sums, arrivals })
 }
@@ -181,10 +174,6 @@ mod tests {
         let text = "1\n2\n0 52044 1073741000 1700000000000 5b3a01c2 00000000 1700000000003 1700000000207\n\
                     52044 52044 0 -9223372036854775808 5b3a01c2 00000000 -9223372036854775808 -9223372036854775808\n";
         assert_eq!(to_text(&entries()), summed(text));
-        // Version 0 has no arrivals.
-        let text = "0\n2\n0 52044 1073741000 1700000000000 5b3a01c2 00000000\n52044 52044 0 -9223372036854775808 5b3a01c2 00000000\n";
-        let known = entries().into_iter().map(|known| ManifestEntry { arrivals: Arrivals::NONE, ..known });
-        assert_eq!(parse(summed(text).as_bytes()), Some(known.collect()));
     }
 
     /// A manifest with any flipped bit, or cut at any byte, has no entries.

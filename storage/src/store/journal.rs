@@ -4,7 +4,6 @@ use std::path::Path;
 
 use super::Store;
 use crate::Error;
-use crate::files::directory_identity::{DirectoryIdentity, JOURNAL_FORMAT, write_identity};
 use crate::journal::{Journal, LogKey};
 
 impl Store {
@@ -17,21 +16,10 @@ impl Store {
     /// removes the files of an empty journal. Call this at the start, and after the logs of [`Journal::due`] are
     /// settled. Blocks while it creates a file.
     ///
-    /// The first journal raises the directory's format version: earlier programs then refuse the directory.
-    ///
     /// # Errors
     /// [`Error::Io`], also if the disk has no room for a file. Logs sync their own segments until a later call
     /// succeeds.
     pub fn maintain_journal(&self, bytes: u64) -> Result<(), Error> {
-        if bytes > 0 {
-            let mut identity = self.identity.lock();
-            if identity.format < JOURNAL_FORMAT {
-                Journal::create(self.io.as_ref(), &self.root)?;
-                let raised = DirectoryIdentity { format: JOURNAL_FORMAT, ..*identity };
-                write_identity(self.io.as_ref(), &self.root, &raised)?;
-                *identity = raised;
-            }
-        }
         self.disk.journal.maintain(bytes, |file_bytes| self.disk.free_space.check_spare(file_bytes))
     }
 

@@ -38,7 +38,7 @@ use crate::files::segment_files::SWAP;
 use crate::files::segment_files::{DELETED_DIRECTORY, remove_set_aside};
 use crate::files::shutdown_marker::{self, PreviousShutdown};
 use crate::io::{DiskSpace, Io, Lock, read_small};
-use crate::journal::LogKey;
+use crate::journal::{Journal, LogKey};
 use crate::log::ends::{AllLogEnds, LogEnds};
 use crate::log::recovery::{self, RecoveryReport};
 use crate::log::{LogConfig, PartitionLog};
@@ -52,7 +52,7 @@ mod journal;
 pub(crate) mod removal;
 mod replay;
 
-pub use crate::files::directory_identity::{DirectoryIdentity, FIRST_FORMAT, JOURNAL_FORMAT};
+pub use crate::files::directory_identity::DirectoryIdentity;
 
 /// An open data directory.
 #[derive(Debug)]
@@ -88,12 +88,10 @@ impl Store {
             }
             Some(found) => found,
             None => {
-                let identity = DirectoryIdentity {
-                    node_id,
-                    directory_id: new_directory_id,
-                    cluster_id: None,
-                    format: FIRST_FORMAT,
-                };
+                // The journal comes first, because a directory with an identity and without a journal counts as
+                // damaged.
+                Journal::create(io.as_ref(), root)?;
+                let identity = DirectoryIdentity { node_id, directory_id: new_directory_id, cluster_id: None };
                 write_identity(io.as_ref(), root, &identity)?;
                 identity
             }
@@ -107,7 +105,7 @@ impl Store {
         remove_set_aside(io.as_ref(), root, DELETED_DIRECTORY)?;
         let recovery_points = Arc::new(OffsetCheckpoint::open(Arc::clone(&io), root.join(RECOVERY_POINT))?);
         let suspects = Arc::default();
-        let journal = Arc::new(replay::recover(&io, root, identity.format, &suspects, &recovery_points)?);
+        let journal = Arc::new(replay::recover(&io, root, &suspects, &recovery_points)?);
         let last_stop = shutdown_marker::begin(io.as_ref(), root, is_new)?;
         let high_watermarks = Arc::new(OffsetCheckpoint::open_or_begin(Arc::clone(&io), root.join(HIGH_WATERMARK))?);
         let log_starts = Arc::new(OffsetCheckpoint::open(Arc::clone(&io), root.join(LOG_START))?);

@@ -5,26 +5,23 @@ use std::sync::Arc;
 
 use crate::Error;
 use crate::files::checkpoint::OffsetCheckpoint;
-use crate::files::directory_identity::JOURNAL_FORMAT;
 use crate::files::shutdown_marker;
 use crate::files::suspect_segments::SuspectSegments;
 use crate::io::Io;
 use crate::journal::Journal;
 
-/// Opens and replays the journal of a directory with the format version `format`, before the marker of a clean shutdown
-/// is removed.
+/// Opens and replays the journal, before the marker of a clean shutdown is removed.
 pub(super) fn recover(
     io: &Arc<dyn Io>,
     root: &Path,
-    format: u32,
     suspects: &Arc<SuspectSegments>,
     recovery_points: &OffsetCheckpoint,
 ) -> Result<Journal, Error> {
-    if format >= JOURNAL_FORMAT && shutdown_marker::is_clean(io.as_ref(), root) {
+    if shutdown_marker::is_clean(io.as_ref(), root) {
         // The journal is empty, so a copy of the directory may leave it out.
         Journal::create(io.as_ref(), root)?;
     }
-    let journal = Journal::open(Arc::clone(io), root, format >= JOURNAL_FORMAT, Arc::clone(suspects))?;
+    let journal = Journal::open(Arc::clone(io), root, Arc::clone(suspects))?;
     let mut ends = journal.replay_all(root)?;
     // Recovery then refuses damage before the replayed records, instead of cutting it as an incomplete write.
     ends.retain(|tp, end| *end > recovery_points.get(tp));

@@ -37,7 +37,9 @@ fn a_foreign_directory_is_refused() {
     for (bad, why) in [
         ("tidegate.format=99\n", "version is 99"),
         ("garbage", "no format version"),
-        ("tidegate.format=1\n", "an id is missing"),
+        ("tidegate.format=1\n", "development build"),
+        ("tidegate.format=2\n", "development build"),
+        ("tidegate.format=3\n", "an id is missing"),
     ] {
         write_atomically(io.as_ref(), &root.join("meta.properties"), bad.as_bytes()).unwrap();
         let error = open(1).unwrap_err().to_string();

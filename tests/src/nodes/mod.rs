@@ -29,8 +29,6 @@ pub const SECRET: &str = "the secret of the tests";
 #[derive(Debug)]
 pub struct Nodes {
     pub at: Addresses,
-    /// The program that the next start uses.
-    pub program: PathBuf,
     root: TempDir,
     configs: BTreeMap<u8, BTreeMap<String, String>>,
     children: BTreeMap<u8, Child>,
@@ -41,9 +39,8 @@ impl Nodes {
     /// A cluster that the nodes 1 to `founders` are configured to found. None of them runs yet.
     pub fn new(founders: u8) -> anyhow::Result<Self> {
         let at = Addresses::new();
-        let program = crate::process::binary()?;
         let root = tempfile::tempdir()?;
-        let mut nodes = Self { at, program, root, configs: BTreeMap::new(), children: BTreeMap::new(), links: None };
+        let mut nodes = Self { at, root, configs: BTreeMap::new(), children: BTreeMap::new(), links: None };
         let voters = (1..=founders).map(|node| format!("{node}@{}", at.peer(node))).collect::<Vec<_>>().join(",");
         (1..=founders).for_each(|node| _ = nodes.set(node, "controller.quorum.voters", &voters));
         Ok(nodes)
@@ -134,10 +131,9 @@ impl Nodes {
     pub fn start_in(&mut self, node: u8, environment: Vec<(&str, String)>) -> anyhow::Result<()> {
         ensure!(!self.children.contains_key(&node), "node {node} is running");
         self.set(node, "log.format", "pretty");
-        let mut command = Command::new(&self.program);
+        let mut command = Command::new(crate::process::binary()?);
         command.envs(environment);
-        // An earlier program may not know the variable.
-        command.envs((self.program == crate::process::binary()?).then_some(crate::process::SMALL_JOURNAL));
+        command.envs([crate::process::SMALL_JOURNAL]);
         command
             .arg("serve")
             .args(self.configs[&node].iter().flat_map(|(key, value)| ["--set".to_owned(), format!("{key}={value}")]));

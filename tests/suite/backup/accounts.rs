@@ -190,18 +190,6 @@ fn restored_groups_have_no_owner() {
     assert_eq!([&old, &new].map(owns), [true, false]);
 }
 
-/// A backup of format 2 has its records, its group and its accounts.
-#[test]
-fn a_backup_of_format_2_is_restored() {
-    let vault = Vault::new();
-    process::copy_directory(concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/backup-2").as_ref(), &vault.folder());
-    let node = Guarded::start(&[]).unwrap();
-    vault.expect(&node.admin, "restore --key-file right", 0, "");
-
-    assert_eq!(reads(&node, ALICE), [200, 403]);
-    assert_eq!(node.admin.consume("g").unwrap(), ["b"]);
-}
-
 /// The nightly run meets the new cluster before the restore.
 #[test]
 fn another_cluster_does_not_replace_the_accounts() {

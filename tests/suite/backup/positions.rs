@@ -8,9 +8,8 @@ use std::thread;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tidegate_tests::guarded::Caller;
 use tidegate_tests::live::Stream;
-use tidegate_tests::process::{self, Process};
+use tidegate_tests::process;
 use tidegate_tests::reading::events;
 
 use crate::live::Site;
@@ -191,18 +190,6 @@ fn clients_wait_for_the_end_of_a_restore() {
     assert!(caller.consume("g").unwrap().is_empty(), "a repeated restore does not move the group back");
 }
 
-/// A backup of format 1 has no groups, and the restore says so. Its cursors go on.
-#[test]
-fn a_backup_of_format_1_is_restored() {
-    let folder = tempfile::tempdir().unwrap();
-    process::copy_directory(concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/backup-1").as_ref(), folder.path());
-    let site = Site::new(1);
-    let messages = replace_by(&site, &folder);
-
-    assert!(messages.contains("not restored: the offsets of groups"), "{messages}");
-    assert_eq!(site.caller().stream("cursor=AgEAAQB03f37").unwrap().events, ["b"]);
-}
-
 /// The topic was created while the group had no members, so the group would have read all of it.
 #[test]
 fn a_group_reads_the_topics_that_it_has_missed() {
@@ -237,25 +224,6 @@ fn a_restore_ends_the_streams_of_its_topic() {
     let last = std::iter::repeat_with(|| stream.frame().unwrap())
         .find(|frame| frame["op"] == "error" || frame["op"] == "records");
     assert_eq!(last.unwrap()["problem"]["code"], "topic-restoring");
-}
-
-/// Before cluster version 6 a topic is open during its restore. An offset that a group has got meanwhile does not
-/// count.
-#[test]
-fn an_older_cluster_gets_the_saved_offsets() {
-    let site = Site::new(1);
-    site.caller().consume("g").unwrap();
-    site.caller().write(0, "a").unwrap();
-    let folder = saved(&site);
-
-    let data = tempfile::tempdir().unwrap();
-    process::copy_directory(concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/data-directory-2").as_ref(), data.path());
-    let node = Process::start(data.path()).unwrap();
-    for _ in 0..2 {
-        let (code, _, err) = super::run(&node.url(), &["restore", folder.path().to_str().unwrap()]);
-        assert!(code == Some(0) && err.contains("need cluster version 6"), "{err}");
-        assert_eq!(Caller::anonymous(node.address()).consume("g").unwrap(), ["a"]);
-    }
 }
 
 /// Returns the URL of a proxy that runs `event` before it passes on the first request with `path` in it.

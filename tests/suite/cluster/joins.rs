@@ -85,13 +85,14 @@ fn strangers_are_turned_away() {
     };
     for (request, status, words) in [
         (Request::get("/v1/topics"), 403, "this is the peer listener of a Tidegate node"),
-        (hello("1-1"), 403, "this is the peer listener"),
+        (hello("2-2"), 403, "this is the peer listener"),
         (Request::new("POST", "/peer/call").host(host).body("{}"), 403, "this is the peer listener"),
         (Request::new("POST", "/peer/proof").host(host), 403, "this is the peer listener"),
-        (hello("0-0").host(host), 409, "the message versions 0-0 and the called node 1-1"),
-        (hello("2-3").host(host), 409, "the message versions 2-3 and the called node 1-1"),
+        // A development build.
+        (hello("1-1").host(host), 409, "the message versions 1-1 and the called node 2-2"),
+        (hello("3-4").host(host), 409, "the message versions 3-4 and the called node 2-2"),
         (hello("one").host(host), 400, "Tidegate-Peer-Versions"),
-        (hello("0-2").host(host), 200, ""),
+        (hello("1-3").host(host), 200, ""),
     ] {
         let answer = request.send(peer).unwrap();
         assert!(
@@ -107,7 +108,7 @@ fn strangers_are_turned_away() {
         };
         let mut stream = http::connect(peer).unwrap();
         for (request, status) in
-            [(hello("1-1"), 200), (Request::new("POST", second).header("tidegate-proof", "AAAA"), 403)]
+            [(hello("2-2"), 200), (Request::new("POST", second).header("tidegate-proof", "AAAA"), 403)]
         {
             stream.write_all(keep(request).as_bytes()).unwrap();
             assert_eq!(http::read_answer(&mut stream, false).unwrap().status, status);

@@ -18,7 +18,6 @@ mod restores;
 mod standing;
 mod stats;
 mod unknown_end;
-mod upgrades;
 
 use serde_json::{Value, json};
 use tidegate_tests::campaigns::failover::load::{self, Load};

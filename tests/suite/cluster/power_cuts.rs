@@ -22,7 +22,7 @@ fn cut_power(nodes: &mut Nodes, disks: &mut [Disk]) {
 }
 
 /// A node creates its journal after it has started.
-pub(super) fn until_journal_accepts(nodes: &Nodes, node: u8) {
+fn until_journal_accepts(nodes: &Nodes, node: u8) {
     let accepts = || metric(nodes.at.client(node), "tidegate_journal_accepting").ok().filter(|value| *value > 0.0);
     nodes.until("the journal accepts appends", accepts).unwrap();
 }

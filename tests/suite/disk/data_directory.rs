@@ -1,12 +1,13 @@
-//! The data directory as a whole: one of an older version, one with foreign files, one without metadata, and the modes
-//! of its files.
+//! The data directory as a whole: one of a development build, one with foreign files, one without metadata, and the
+//! modes of its files.
 
+use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 use tidegate_tests::http::{self, Request};
-use tidegate_tests::process::{self, Process, copy_directory};
+use tidegate_tests::process::{self, Process};
 
 use crate::topic::create_topic;
 
@@ -60,35 +61,68 @@ fn mode(path: &Path) -> u32 {
     std::fs::metadata(path).unwrap().permissions().mode() & 0o777
 }
 
-/// A copy of the fixture in a temporary directory.
-fn fixture() -> tempfile::TempDir {
-    let data = tempfile::tempdir().unwrap();
-    copy_directory(&Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/data-directory-1"), data.path());
-    data
+/// A path and all below it, each file with its bytes.
+fn contents(path: &Path) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
+    let with_bytes = |path: PathBuf| {
+        let bytes = path.is_file().then(|| std::fs::read(&path).unwrap());
+        (path, bytes)
+    };
+    all_below(path).into_iter().map(with_bytes).collect()
 }
 
-/// A data directory of format 1, whose `segment-checkpoint` has no arrival times, opens with all its records. The
-/// records have timestamps of 2013 and are kept as long as others. A repeated request is recognized.
+/// Starts a node with the topics `flights` and `prices`, which is compacted. Each partition gets two records.
+fn start_with_topics(data: &Path) -> Process {
+    let node = Process::start(data).unwrap();
+    for (topic, partitions, policy) in [("flights", 3_u32, "delete"), ("prices", 1, "compact")] {
+        let config = json!({"cleanup.policy": policy});
+        create_topic(node.address(), json!({"name": topic, "partitions": partitions, "config": config}));
+        let record = |n: u32| json!({"partition": n % partitions, "key": format!("N{n}"), "value": n});
+        let body = json!({"records": Vec::from_iter((0..2 * partitions).map(record))}).to_string();
+        let written = Request::json(&format!("/v1/topics/{topic}/records"), body).send(node.address()).unwrap();
+        assert_eq!(written.status, 200, "{}", written.text());
+    }
+    node
+}
+
+/// The node and the commands on its files refuse the directory of a development build, and say what to do. They change
+/// nothing in it: they create no lock file, do not open the metadata, and keep the marker of the clean shutdown.
 #[test]
-fn a_directory_of_format_1_is_opened() {
-    let data = fixture();
-    let node = Process::start_with(data.path(), &["--set", "log.retention.check.interval.ms=20"]).unwrap();
-    assert_eq!(describe(&node, "flights")["topic_id"], "2a6e74b2-0766-4d1c-907e-58d4ac11de0a");
-    let late = |n: u64| (json!(format!("N{n}")), json!({"minutes_late": n}));
-    let flights = vec![vec![late(0), late(3)], vec![late(1), late(4)], vec![late(2), late(5)]];
-    assert_eq!(records(&node, "flights"), flights);
-    assert_eq!(records(&node, "prices"), [[(json!("tea"), json!(3)), (json!("tea"), json!(4))]]);
-    let change = json!({"config": {"retention.ms": "86400000"}}).to_string();
-    let change = Request::new("PATCH", "/v1/topics/flights").header("content-type", "application/json").body(change);
-    assert_eq!(change.send(node.address()).unwrap().status, 200);
-    let written = json!({"records": [{"partition": 0, "key": "N6", "value": 6}]}).to_string();
-    let written = Request::json("/v1/topics/flights/records", written).send(node.address()).unwrap().json();
-    assert_eq!(written["results"][0]["offset"], 2);
-    stop(node);
-    let checkpoint = std::fs::read_to_string(data.path().join("flights-0/segment-checkpoint")).unwrap();
-    assert!(checkpoint.starts_with("1\n"), "it is of the new version from now on: {checkpoint}");
-    let node = Process::start(data.path()).unwrap();
-    assert_eq!(records(&node, "flights")[1..], flights[1..]);
+fn the_directory_of_a_development_build_is_refused_and_not_changed() {
+    let data = tempfile::tempdir().unwrap();
+    let root = data.path().to_str().unwrap();
+    stop(start_with_topics(data.path()));
+    std::fs::remove_file(data.path().join(".lock")).unwrap();
+    let identity = data.path().join("meta.properties");
+    let current = std::fs::read_to_string(&identity).unwrap();
+    assert!(current.contains("tidegate.format=3\n"), "{current}");
+
+    let partition = format!("{root}/flights-0");
+    let commands: [&[&str]; 5] = [
+        &["log", "verify", root],
+        &["log", "repair", root, "--yes"],
+        &["log", "repair", &partition, "--cut", "--yes"],
+        &["log", "repair", "--metadata", root, "--yes"],
+        &["log", "repair", "--quorum", root, "--yes"],
+    ];
+    let explains = |message: &str| {
+        ["development build", "Nothing was changed", "Move the directory away"].iter().all(|it| message.contains(it))
+    };
+    for (format, has_metadata) in [(1, true), (2, true), (2, false)] {
+        let older = current.replace("tidegate.format=3", &format!("tidegate.format={format}"));
+        std::fs::write(&identity, older).unwrap();
+        if !has_metadata {
+            std::fs::remove_dir_all(data.path().join("metadata")).unwrap();
+        }
+        let before = contents(data.path());
+
+        let refused = Process::start(data.path()).unwrap_err().to_string();
+        assert!(explains(&refused), "{refused}");
+        for command in commands {
+            let (code, _, err) = process::run(command).unwrap();
+            assert!(code == Some(1) && explains(&err), "{command:?}: {err}");
+        }
+        assert!(contents(data.path()) == before, "the directory of format {format} was changed");
+    }
 }
 
 /// A node refuses a directory with files of other programs, names them, and writes nothing there. A volume's
@@ -113,9 +147,9 @@ fn directories_with_other_files_are_refused() {
 /// their ids, records and offsets, and without a config that would delete records.
 #[test]
 fn lost_metadata_is_restored() {
-    let data = fixture();
+    let data = tempfile::tempdir().unwrap();
     let root = data.path().to_str().unwrap();
-    let node = Process::start(data.path()).unwrap();
+    let node = start_with_topics(data.path());
     let topics = ["flights", "prices"];
     let seen = |node: &Process| topics.map(|topic| (describe(node, topic)["topic_id"].clone(), records(node, topic)));
     let cluster = |node: &Process| http::get(node.address(), "/v1/cluster").unwrap().json()["cluster_id"].clone();

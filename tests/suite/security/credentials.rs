@@ -114,30 +114,6 @@ fn loopback_stays_open() {
     assert!(!data.path().join("admin.token").exists() && status(&caller, "/v1/topics/__audit") == 404);
 }
 
-/// A cluster whose upgrade is not finalized cannot store accounts, so its node does not start with `auth.required`.
-#[test]
-fn accounts_need_their_cluster_version() {
-    let data = tempfile::tempdir().unwrap();
-    process::copy_directory(
-        &std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/data-directory-2"),
-        data.path(),
-    );
-    let arguments = [
-        "serve",
-        "--data-dir",
-        data.path().to_str().unwrap(),
-        "--listen",
-        "127.0.0.1:0",
-        "--set",
-        "auth.required=true",
-    ];
-    let (code, _, errors) = process::run(&arguments).unwrap();
-    assert!(
-        code == Some(1) && errors.contains("cluster upgrade finalize") && !data.path().join("admin.token").exists(),
-        "{errors}"
-    );
-}
-
 /// `Basic` takes a password or a key. A wrong password and an unknown user look the same, and guessing is slowed down
 /// for both.
 #[test]

@@ -4,8 +4,6 @@ use serde_json::{Value, json};
 use tidegate_tests::http::{self, Answer, Request};
 use tidegate_tests::live::Stream;
 use tidegate_tests::nodes::Nodes;
-use tidegate_tests::oracle::root;
-use tidegate_tests::process::{Process, copy_directory};
 
 use super::{Caller, NULL, audited, node_with, status};
 
@@ -139,22 +137,4 @@ fn a_full_node_closes_no_event_source() {
 
     assert_eq!(http::get(address, PATH).unwrap().code(), "overloaded");
     assert!(events(PATH).send(address).is_err());
-}
-
-/// Before the upgrade is finalized, there are no reusable tickets, and changes are audited without the outbox.
-#[test]
-fn reusable_tickets_need_their_cluster_version() {
-    let data = tempfile::tempdir().unwrap();
-    copy_directory(&root().join("tests/fixtures/data-directory-accounts"), data.path());
-    let node =
-        Process::start_with(data.path(), &["--set", "auth.required=true", "--set", "auth.admin.recover=true"]).unwrap();
-    let admin = Caller::admin(node.address(), data.path()).unwrap();
-
-    let minted = admin.must("POST", "/v1/security/tokens", &json!({})).unwrap();
-    audited(&admin, 2, &json!({"created_token_id": minted["id"]}));
-    let page = admin.with(minted["token"].as_str().unwrap());
-    assert_eq!(ask(&page, PATH).code(), "cluster-change-refused");
-
-    admin.must("POST", "/v1/cluster/upgrade/finalize", &NULL).unwrap();
-    assert_eq!(ask(&page, PATH).status, 201);
 }

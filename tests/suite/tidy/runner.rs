@@ -12,12 +12,11 @@ report = runner['run'](runner['Program']('suite', '.', sys.argv[2:]))
 sys.exit(0 if runner['summarize']([report]) else 1)
 ";
 
-/// Runs a test program on a machine without Node.js and without a previous build. Returns whether it passed, and the
-/// output.
+/// Runs a test program on a machine without Node.js. Returns whether it passed, and the output.
 fn run(command: &[&str]) -> (bool, String) {
     let mut python = Command::new(program("python").unwrap());
     python.args(["-c", SCRIPT]).arg(root().join("tests/run")).args(command);
-    let output = python.env("TIDEGATE_NODEJS", "none").env_remove("PREVIOUS").output().unwrap();
+    let output = python.env("TIDEGATE_NODEJS", "none").output().unwrap();
     (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
 }
 
@@ -25,18 +24,19 @@ fn run(command: &[&str]) -> (bool, String) {
 fn the_summary_tells_passed_failed_and_skipped_apart() {
     const PASSES: &str = "guide::skipped_commands_are_listed";
     const LACKS: &str = "produce::events::javascript_sdk";
-    const IGNORED: &str = "cluster::upgrades::the_previous_program_works_beside_this_one";
+    const IGNORED: &str = "disk::second_reader::kafkas_tool_accepts_all_files";
+    /// The end of what a test program prints if a test has failed.
+    const FAILURE: &str = "\nfailures:\n    a::test\n\ntest result: FAILED. 0 passed; 1 failed; 0 ignored";
     let suite = std::env::current_exe().unwrap();
     let suite = suite.to_str().unwrap();
 
     let skipped = format!(
-        "skipped suite {IGNORED}: needs the previous build: make test-outside\nskipped suite {LACKS}: TIDEGATE_NODEJS=none\n\
+        "skipped suite {IGNORED}: needs Kafka's jars: make test-outside\nskipped suite {LACKS}: TIDEGATE_NODEJS=none\n\
          1 passed, 0 failed, 2 skipped\n"
     );
-    let failed = format!("FAILED  suite {IGNORED}\n0 passed, 1 failed, 0 skipped\n");
     for (command, passes, end) in [
         (&[suite, "--exact", PASSES, LACKS, IGNORED][..], true, skipped.as_str()),
-        (&[suite, "--ignored", IGNORED], false, &failed),
+        (&["echo", FAILURE], false, "FAILED  suite a::test\n0 passed, 1 failed, 0 skipped\n"),
         (&[suite, "no-such-test"], false, "0 passed, 0 failed, 0 skipped\n"),
         (&["true"], false, "without a result\n0 passed, 1 failed, 0 skipped\n"),
     ] {

@@ -37,6 +37,18 @@ fn steps_take_turns() {
     assert_eq!(values(admin, "a"), [1, 2, 3]);
 }
 
+/// The cluster's config limits the timeout that a client can ask for.
+#[test]
+fn the_longest_timeout_is_a_config() {
+    let node = start();
+    let admin = &node.admin;
+    admin.must("PATCH", "/v1/cluster/config", &json!({"config": {"transaction.max.timeout.ms": "20000"}})).unwrap();
+
+    let begin = |timeout_ms: u64| post(admin, "/v1/transactions", &json!({"timeout_ms": timeout_ms}));
+    assert!(begin(20_000)["transaction_id"].is_string());
+    assert_eq!(begin(20_001)["status"], 422);
+}
+
 /// Each kind of abort names its reason, lets no record be seen, and frees the readers.
 #[test]
 fn aborted_transactions_take_no_more() {

@@ -26,7 +26,7 @@ async function startSession(Authorization: string) {
 export function SignIn({ hasEnded }: { hasEnded: boolean }) {
   useDocumentTitle(`${t('Sign in')} · Tidegate`);
   const methods = useQuery({ ...ONCE, queryKey: ['sign-in'], queryFn: () => call(getSignInMethods()) });
-  // A node of an earlier release does not say what it has.
+  // If the request has failed, the form still offers a password and a token.
   const { password: hasPasswords = true, providers = [] } = methods.data ?? {};
   const [chosen, setMethod] = useState('password');
   const method = hasPasswords ? chosen : 'token';

@@ -52,8 +52,7 @@ export function OverviewPage() {
         <GroupBacklog />
         <QueueBacklog />
       </SimpleGrid>
-      {/* A node of the previous release sends no changes. */}
-      {stats.data && <Changes changes={stats.data.changes ?? []} />}
+      {stats.data && <Changes changes={stats.data.changes} />}
     </Page>
   );
 }

@@ -75,11 +75,6 @@ impl Server {
         let handshake = timeout(LOGIN_TIMEOUT, Stream::accept(stream, self.config.tls.as_ref(), String::new)).await;
         let stream = handshake.unwrap_or(Ok(None)).map_err(|error| Closed::Because(error.to_string()))?;
         let stream = stream.ok_or(Closed::Quietly)?;
-        if !self.config.gateway.metadata().image.has_kafka() {
-            return Err(Closed::because(
-                "Kafka's protocol needs cluster version 8: run `tidegate cluster upgrade finalize`",
-            ));
-        }
 
         let client = Client::of(&stream)?;
         let connection = Arc::new(Connection {

@@ -145,10 +145,8 @@ pub(crate) struct NodeVersions {
     /// The node's id.
     #[schema(value_type = u32)]
     node_id: u64,
-    /// The release of its program. Absent if the program supports only cluster version 1.
-    #[schema(nullable = false)]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    release: Option<String>,
+    /// The release of its program.
+    release: String,
     /// The lowest cluster version that the program supports.
     min_version: u32,
     /// The highest cluster version that the program supports.
@@ -159,7 +157,7 @@ impl From<&MetadataImage> for UpgradePlan {
     fn from(image: &MetadataImage) -> Self {
         let node = |node: &Node| NodeVersions {
             node_id: node.node_id.get(),
-            release: node.process.as_ref().map(|process| process.release.clone()),
+            release: node.process.release.clone(),
             min_version: node.versions().min.into(),
             max_version: node.versions().max.into(),
         };

@@ -62,17 +62,14 @@ fn ready_cluster(state: &ApiState, must_be_in_sync: bool) -> Result<ClusterDescr
     })?;
     let cluster = gateway.describe_cluster();
     let standing = gateway.standing();
-    let has_standing_rule = cluster.published.image.has_evidence();
-    if has_standing_rule && !standing.is_online {
+    if !standing.is_online {
         return Err(ApiError::from(Error::Unconfirmed).with("checks", vec!["confirmed"]));
     }
 
-    let needs_controller = must_be_in_sync || !has_standing_rule;
     let (check, detail) = match standing.lagging_replicas {
-        _ if cluster.controller.is_none() && needs_controller => {
+        _ if cluster.controller.is_none() && must_be_in_sync => {
             ("metadata-leader", "the metadata has no leader just now".to_owned())
         }
-        _ if !standing.is_online => ("online", "the node is fenced, or the controller does not answer it".to_owned()),
         lagging @ 1.. if must_be_in_sync => {
             ("in-sync", format!("replicas of this node that are not in sync: {lagging}"))
         }

@@ -71,7 +71,7 @@ fn encode(accounts: &Accounts, permit: &mut Permit) -> Result<Vec<u8>, ApiError>
     let fault = |error| ApiError::fault(ErrorCode::Internal, error);
     let mut entries = Vec::new();
     for entry in accounts.export() {
-        let text = entry.to_text().map_err(fault)?;
+        let text = serde_json::to_string(&entry).map_err(fault)?;
         permit.grow(text.len())?;
         entries.push(text);
     }

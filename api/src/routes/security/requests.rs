@@ -84,13 +84,12 @@ pub(super) struct TokenScope {
     cluster: bool,
     #[schema(value_type = TokenWrites, required = false)]
     writes: Option<TokenWrites>,
-    /// The token reads only records for which this CEL expression is true, such as `headers.to == "ann"`. Needs cluster
-    /// version 9.
+    /// The token reads only records for which this CEL expression is true, such as `headers.to == "ann"`.
     #[schema(nullable = false, max_length = 2000)]
     filter: Option<String>,
 }
 
-/// What each record that a token writes must have. Needs cluster version 9.
+/// What each record that a token writes must have.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"key": "ann", "headers": {"author": "ann"}}))]
 pub(super) struct TokenWrites {

@@ -143,7 +143,7 @@ struct UnbindQuery {
     /// The user: `User:NAME`.
     #[param(example = "User:alice")]
     principal: String,
-    /// The name. Without it, all names of the user are unbound, which needs cluster version 6.
+    /// The name. Without it, all names of the user are unbound.
     #[param(nullable = false, min_length = 1, max_length = 128)]
     name: Option<String>,
 }

@@ -2,22 +2,20 @@
 
 use tidegate_client::Client;
 use tidegate_client::backup::{HistoryHole, HistoryLog, HistoryPartition, RemovedRecords, TopicHistory};
-use tidegate_types::ErrorCode;
 
 use super::manifest::{PartitionBackup, TopicBackup};
-use super::retry::{RetryLimit, unless};
+use super::retry::RetryLimit;
 use crate::failure::Failure;
 
 /// A node takes twice as many, because retention can also overtake a run.
 const HOLES_MAX: usize = 20_000;
 
-/// The history of a topic. That of an older node is empty.
+/// The history of a topic.
 pub(super) async fn read(client: &Client, retry: RetryLimit<'_>, topic: &str) -> Result<TopicHistory, Failure> {
-    let history = retry.call(async || client.topic_history(topic).await).await;
-    Ok(unless(&[ErrorCode::RouteNotFound], history)?.unwrap_or_default())
+    retry.call(async || client.topic_history(topic).await).await
 }
 
-/// The id of a topic's own log. Before cluster version 6 it was always that of the topic.
+/// The id of a topic's own log. A run that was interrupted has saved no history, so the topic's id is used.
 pub(super) fn log_id<'h>(history: &'h TopicHistory, topic_id: &'h str) -> &'h str {
     history.logs.first().map_or(topic_id, |log| &log.log_id)
 }

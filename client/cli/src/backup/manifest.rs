@@ -1,7 +1,7 @@
 //! The manifest of a backup: topics with their configs and groups, and the files of each partition and of the accounts.
 //!
 //! The format never changes without a new version, so no program restores a backup without a part that it does not
-//! know. Version 1 has only topics, their configs and their records. Only a backup with queues has version 3.
+//! know.
 //!
 //! `xxh3` is XXH3-64 as 16 hex digits: of a file's bytes, and of the text of `backup`, so that a damaged manifest is
 //! noticed too.
@@ -16,8 +16,8 @@ use tidegate_types::{Offset, TopicName};
 use twox_hash::XxHash3_64;
 
 const FORMAT: &str = "tidegate-backup";
-const VERSION: u32 = 3;
-const VERSION_WITHOUT_QUEUES: u32 = 2;
+/// The lower versions were those of development builds.
+const VERSION: u32 = 4;
 
 /// The manifest with its version and hash.
 #[derive(Serialize, Deserialize)]
@@ -47,17 +47,13 @@ pub(super) struct Backup {
     pub(super) finished_at: Option<String>,
     /// The topics by name.
     pub(super) topics: BTreeMap<String, TopicBackup>,
-    /// Whom the cluster has served; `None` in version 1.
-    #[serde(default)]
+    /// Whom the cluster has served; `None` until the first run has asked it.
     pub(super) access: Option<Openness>,
     /// The configs that are set on the cluster.
-    #[serde(default)]
     pub(super) cluster_config: BTreeMap<String, String>,
     /// The accounts of the last run that had a key.
-    #[serde(default)]
     pub(super) accounts: Option<AccountsFile>,
     /// What the last run could not save, each with its reason.
-    #[serde(default)]
     pub(super) left_out: Vec<String>,
     /// The queues that read its topics, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -119,13 +115,10 @@ pub(super) struct TopicBackup {
     /// The partitions by index.
     pub(super) partitions: Vec<PartitionBackup>,
     /// The number of replicas, unless it was the cluster's default.
-    #[serde(default)]
     pub(super) replication_factor: Option<u16>,
     /// The offsets that groups had before the ends of the partitions were fixed.
-    #[serde(default)]
     pub(super) groups: GroupOffsets,
     /// The history as the node has returned it after the records.
-    #[serde(default)]
     pub(super) history: TopicHistory,
 }
 
@@ -195,7 +188,7 @@ impl Backup {
         let xxh3 = hex(XxHash3_64::oneshot(backup.get().as_bytes()));
         let mut text = serde_json::to_string_pretty(&Envelope {
             format: FORMAT.to_owned(),
-            version: if self.queues.is_empty() { VERSION_WITHOUT_QUEUES } else { VERSION },
+            version: VERSION,
             xxh3,
             backup: &backup,
         })?;
@@ -213,11 +206,15 @@ impl Backup {
         if head.format != FORMAT {
             return Err("it is not a backup's manifest".to_owned());
         }
-        if !(1..=VERSION).contains(&head.version) {
+        let version = head.version;
+        if version < VERSION {
             return Err(format!(
-                "the backup has format version {}, and this program reads versions 1 to {VERSION}",
-                head.version
+                "the backup was made by a development build (format version {version}), and this program cannot read \
+                 it: restore it with that build, or make a new backup in another folder"
             ));
+        }
+        if version > VERSION {
+            return Err(format!("the backup has format version {version}, and this program reads version {VERSION}"));
         }
         let envelope: Envelope<'_> = serde_json::from_str(text).map_err(|error| format!("it is damaged: {error}"))?;
         if envelope.xxh3 != hex(XxHash3_64::oneshot(envelope.backup.get().as_bytes())) {
@@ -329,8 +326,17 @@ mod tests {
         for end in [0, 1, text.len() / 2, text.len() - 3] {
             assert!(Backup::read(&text[..end]).is_err(), "cut at {end}");
         }
-        let later = text.replace("\"version\": 2", "\"version\": 4");
-        assert!(Backup::read(&later).unwrap_err().contains("format version 4"));
+    }
+
+    /// The backup of a development build or of a later release is refused, and the message says which it is.
+    #[test]
+    fn other_versions_are_refused() {
+        let text = backup().to_text().unwrap();
+        for (version, says) in [(1, "development build"), (3, "development build"), (5, "has format version 5")] {
+            let other = text.replace("\"version\": 4", &format!("\"version\": {version}"));
+            let error = Backup::read(&other).unwrap_err();
+            assert!(error.contains(says), "{error}");
+        }
     }
 
     /// A manifest cannot contradict itself or name files outside its folder.

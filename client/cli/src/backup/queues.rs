@@ -13,11 +13,11 @@ use super::retry::{RetryLimit, unless};
 use crate::failure::Failure;
 use crate::terminal::output::Output;
 
-/// All queues that the caller may describe. A cluster before version 9 has none.
+/// All queues that the caller may describe.
 pub(super) async fn read(client: &Client, retry: RetryLimit<'_>) -> Result<BTreeMap<String, QueueBackup>, Failure> {
-    let queues = unless(&[ErrorCode::RouteNotFound], retry.call(async || client.list_queues().await).await)?;
+    let queues = retry.call(async || client.list_queues().await).await?;
     let mut saved = BTreeMap::new();
-    for Queue { name, settings, created_at, .. } in queues.into_iter().flatten() {
+    for Queue { name, settings, created_at, .. } in queues {
         let positions = retry.call(async || client.queue_positions(&name).await).await;
         if let Some(positions) = unless(&[ErrorCode::QueueNotFound], positions)? {
             saved.insert(name, QueueBackup { created_at, settings, positions });

@@ -258,7 +258,8 @@ impl Run<'_> {
     ) -> Result<(Vec<Restored>, Reserved<'q>), Failure> {
         let Self { client, retry, output, .. } = *self;
         for plan in plans.iter_mut().filter(|plan| plan.found != Found::All) {
-            plan.is_closed = self.close(plan).await?;
+            self.close(plan).await?;
+            plan.is_closed = true;
         }
         if let Some((export, file)) = export.zip(self.backup.accounts.as_ref())
             && accounts::restore(client, retry, export, output).await?
@@ -282,8 +283,8 @@ impl Run<'_> {
         Ok((restored, reserved))
     }
 
-    /// Creates a topic if it is missing. Returns whether it is closed; an older cluster cannot do that.
-    async fn close(&self, plan: &Plan<'_>) -> Result<bool, Failure> {
+    /// Creates a topic if it is missing, and closes it for clients.
+    async fn close(&self, plan: &Plan<'_>) -> Result<(), Failure> {
         let Self { client, retry, .. } = *self;
         let Target { name, backup, .. } = plan.target;
         let replicas_max = self.cluster.as_ref().map_or(u16::MAX, brokers);
@@ -293,16 +294,10 @@ impl Run<'_> {
             config: backup.config.clone(),
         };
 
-        let begun = retry.call(async || client.begin_restore(name, &backup.topic_id, &new).await).await;
-        let is_closed = unless(&[ErrorCode::RouteNotFound, ErrorCode::ClusterChangeRefused], begun)?.is_some();
-        if !is_closed && plan.found == Found::Nothing {
-            retry.call(async || client.ensure_topic(name, &new).await).await?;
-        }
+        retry.call(async || client.begin_restore(name, &backup.topic_id, &new).await).await?;
 
         let topic = self.describe(name).await?;
-        if !is_closed {
-            self.leave_out(&format!("the id and the cursors of topic {name}, because they need cluster version 6"));
-        } else if topic.topic_id != backup.topic_id {
+        if topic.topic_id != backup.topic_id {
             self.output.note(&format!("topic {name} has a new id, because another topic has that of the backup"));
         }
         if let Some(replicas) = backup.replication_factor.filter(|replicas| *replicas != topic.replication_factor) {
@@ -316,7 +311,7 @@ impl Run<'_> {
         {
             self.leave_out(&format!("{key}={value} of topic {name}, because the topic existed with another value"));
         }
-        Ok(is_closed)
+        Ok(())
     }
 
     /// Sets the configs that a new cluster has not set itself. They could delete the records of other topics.
@@ -370,10 +365,6 @@ impl Run<'_> {
     }
 
     fn name_missing(&self, plans: &[Plan<'_>]) {
-        if self.backup.access.is_none() {
-            self.leave_out("the offsets of groups, the configs of the cluster and the accounts, because a backup of version 1 has none");
-            self.output.warning("set the offsets of groups before their members start, and auth.required=true if the cluster had accounts");
-        }
         self.backup.left_out.iter().for_each(|what| self.leave_out(what));
 
         for Target { from, name, backup } in plans.iter().map(|plan| plan.target) {

@@ -85,7 +85,7 @@ fn plan_text(look: Look, plan: &UpgradePlan) -> String {
     };
     let row = |node: &NodeVersions| {
         let versions = format!("{} to {}", node.min_version, node.max_version);
-        vec![Field::number(node.node_id), node.release.as_deref().unwrap_or("-").into(), versions.into()]
+        vec![Field::number(node.node_id), node.release.as_str().into(), versions.into()]
     };
     format!(
         "cluster version {}; {next}\n\n{}",

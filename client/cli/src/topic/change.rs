@@ -8,7 +8,7 @@ use tidegate_client::{Client, Error, NewTopic, TopicChange, TopicDescription};
 use tidegate_types::{cluster_config, topic_config};
 
 use super::plan::{self, Plan};
-use crate::failure::{Failure, UNKNOWN_CALL};
+use crate::failure::Failure;
 use crate::syntax::config_keys::{self, key_value};
 use crate::syntax::topic_name::{self, TopicName};
 use crate::terminal::output::Output;
@@ -247,12 +247,7 @@ pub(super) async fn defaults(
     if wanted.values().all(Option::is_some) {
         return Ok(BTreeMap::new());
     }
-    let configs = match client.cluster_config().await {
-        Ok(configs) => configs,
-        // An older node. Its topics have the built-in defaults.
-        Err(Error::Problem(problem)) if problem.code == UNKNOWN_CALL => return Ok(BTreeMap::new()),
-        Err(error) => return Err(error),
-    };
+    let configs = client.cluster_config().await?;
     let set = configs
         .into_iter()
         .filter(|(_, entry)| entry.source == "cluster")

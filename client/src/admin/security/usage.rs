@@ -60,7 +60,7 @@ impl Client {
     /// Unbinds one producer name of a user or, with `None`, all of them. A name that is not bound is no error.
     ///
     /// # Errors
-    /// A problem `cluster-change-refused` for all names before cluster version 6; else as any call.
+    /// As any call.
     pub async fn unbind_producer_names(&self, principal: &str, name: Option<&str>) -> Result<(), Error> {
         let call =
             Call::new(Method::DELETE, ["security", "producers"]).query("principal", principal).query_if("name", name);

@@ -19,7 +19,7 @@ impl Gateway {
         self.authorize(Operation::Describe, resource)?;
         let topic = match resource.resource_type {
             ResourceType::Group => GroupCoordinator::TOPIC,
-            ResourceType::TransactionalId => self.check_has_transactions().map(|()| TransactionCoordinator::TOPIC)?,
+            ResourceType::TransactionalId => TransactionCoordinator::TOPIC,
             ResourceType::Topic | ResourceType::Cluster => return Ok(None),
         };
         let topic = self.internal_topic(topic).await?;

@@ -66,7 +66,7 @@ impl Gateway {
         Ok(())
     }
 
-    /// Describes the metadata quorum as its leader sees it. This needs cluster version 8.
+    /// Describes the metadata quorum as its leader sees it.
     ///
     /// # Errors
     /// The error of the quorum.

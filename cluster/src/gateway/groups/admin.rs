@@ -14,8 +14,6 @@ use crate::gateway::topics::violation;
 use crate::groups::{
     CommittedOffset, GroupCall, GroupCursor, GroupDescription, GroupReply, GroupSummary, OFFSETS_TOPIC, OffsetCommit,
 };
-use crate::metadata::command::CommandRejection;
-use crate::metadata::version;
 use crate::security::{Operation, Resource};
 
 /// How far a group is in a partition.
@@ -213,17 +211,11 @@ impl Gateway {
     /// Deletes a group's offsets in a topic that none of its members reads.
     ///
     /// # Errors
-    /// [`Error::TopicNotFound`], [`Error::Commit`], [`Error::ClusterChangeRefused`] before cluster version 6, and the
-    /// errors of a write.
+    /// [`Error::TopicNotFound`], [`Error::Commit`], and the errors of a write.
     pub async fn delete_offsets(&self, group: &GroupId, topic: TopicName) -> Result<(), Error> {
         self.authorize(Operation::Delete, Resource::group(group.as_str()))?;
         self.authorize(Operation::Describe, Resource::topic(topic.as_str()))?;
         self.topic(topic.as_str())?;
-        if self.broker.metadata().image.cluster_version < version::OWNERS {
-            return Err(Error::ClusterChangeRefused(
-                CommandRejection::VersionTooLow { needed: version::OWNERS }.to_string(),
-            ));
-        }
         if self.broker.topic(OFFSETS_TOPIC).is_err() {
             return Err(CommitError::GroupNotFound(group.clone()).into());
         }

@@ -107,11 +107,9 @@ impl Gateway {
 
     /// The committed offsets of a coordinator, if it answers before `deadline`.
     pub(crate) async fn ask_offsets(&self, coordinator: &PartitionRef, deadline: Instant) -> Option<OffsetsByTopic> {
-        let call =
-            if self.broker.metadata().image.has_evidence() { GroupCall::OffsetsByTopic } else { GroupCall::Offsets };
+        let call = GroupCall::OffsetsByTopic;
         match timeout_at(deadline, self.broker.groups().call_once(coordinator, call)).await.ok()?.ok()? {
             GroupReply::OffsetsByTopic(offsets) => Some(offsets),
-            GroupReply::Offsets(list) => Some(OffsetsByTopic::from_list(list)),
             _ => None,
         }
     }

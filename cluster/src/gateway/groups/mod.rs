@@ -270,7 +270,7 @@ impl Gateway {
                 (called, _) => called?,
             };
             guard.call = Some(state.call);
-            let idle_at = state.idle_in.and_then(|time| called_at.checked_add(time));
+            let idle_at = called_at.checked_add(state.idle_in);
             self.authorize_member(group, state.owned.iter().map(|owned| owned.topic.as_str()))?;
             rejected.extend(state.rejected.iter().copied());
             let news = state.news.take();
@@ -283,7 +283,7 @@ impl Gateway {
                 now.presented.revocation != 0 && now.presented.revocation != cursor.presented.revocation;
             let is_heartbeat = limits.max_bytes == 0;
             let has_changed = !now.assignment.iter().map(MemberPosition::key).eq(cursor.positions.keys().copied());
-            if has_changed && self.metadata().image.has_transactions() {
+            if has_changed {
                 now.note_origins(cursor);
             }
             let is_read = |at: &TopicPartition| !is_heartbeat && !poll.paused.contains(at);

@@ -121,11 +121,8 @@ impl Gateway {
             Some(self.topic_for(Operation::Write, topic.name.as_str())?).filter(|current| current.id == topic.id);
         let topic = current.ok_or_else(|| Error::TopicNotFound(topic.name.to_string()))?;
         self.check_not_internal(&topic.name)?;
-        if options.expected_offset.is_some() {
-            self.check_has_transactions()?;
-            if options.partition.is_none() {
-                return Err(violation("/expected_offset", "needs-partition", "a condition needs a partition"));
-            }
+        if options.expected_offset.is_some() && options.partition.is_none() {
+            return Err(violation("/expected_offset", "needs-partition", "a condition needs a partition"));
         }
         let identity = self.bound_identity();
         match &mut options.identity {

@@ -81,8 +81,7 @@ impl Gateway {
     /// no error.
     ///
     /// # Errors
-    /// [`AccessError`] unless the caller is an administrator; [`Error::ClusterChangeRefused`] for all names before
-    /// cluster version 6; [`Error::Quorum`].
+    /// [`AccessError`] unless the caller is an administrator; [`Error::Quorum`].
     pub async fn unbind_producers(&self, owner: Principal, name: Option<&str>) -> Result<(), Error> {
         self.authorize_administrator()?;
         if let Some(name) = name {

@@ -18,7 +18,6 @@ use crate::gateway::{Gateway, NewTopic, Work};
 use crate::metadata::command::{Command, CommandRejection};
 use crate::metadata::image::MetadataImage;
 use crate::metadata::queue::{QueueDefinition, QueueId, QueueSettings, RunsAs, SigningKey, Start};
-use crate::metadata::version;
 use crate::queues::host::QueueCoordinator;
 use crate::security::principal::Principal;
 use crate::security::{Operation, Resource};
@@ -47,12 +46,9 @@ impl Gateway {
     ///
     /// # Errors
     /// [`Error::QueueDiffers`], [`Error::Invalid`], [`Error::TopicNotFound`], [`QueueError::NameOfGroup`], the errors
-    /// of [`Gateway::create_topic`]; [`Error::ClusterChangeRefused`] before cluster version 9.
+    /// of [`Gateway::create_topic`].
     pub async fn ensure_queue(&self, name: &GroupId, change: &QueueChange) -> Result<ChangedQueue, Error> {
         self.authorize(Operation::Read, Resource::group(name.as_str()))?;
-        if !self.metadata().image.has_queues() {
-            return Err(refusal(&CommandRejection::VersionTooLow { needed: version::QUEUES }));
-        }
 
         for _ in 0..ATTEMPTS_MAX {
             if let Ok(queue) = self.queue(name) {

@@ -288,8 +288,7 @@ impl Gateway {
     /// gets its earlier ticket for the path again.
     ///
     /// # Errors
-    /// As [`Gateway::create_ticket`]; [`Error::Invalid`] for a credential without an end;
-    /// [`Error::ClusterChangeRefused`] before cluster version 6.
+    /// As [`Gateway::create_ticket`]; [`Error::Invalid`] for a credential without an end.
     pub async fn create_reusable_ticket(
         &self,
         path: String,

@@ -39,7 +39,7 @@ impl Gateway {
     /// it may be the one that repairs the audit topic.
     pub(super) async fn propose_audited(&self, change: AccountChange) -> Result<Result<u64, CommandRejection>, Error> {
         let change = Box::new(change);
-        if let Some(request) = self.request.as_ref().filter(|_| self.metadata().image.has_owners()) {
+        if let Some(request) = &self.request {
             let id = Uuid::new_v4();
             let created = if let AccountChange::CreateToken(token) = &*change { Some(token.id()) } else { None };
             let json = self.encode_event(request.kind, id, (request.describe)(created));

@@ -31,10 +31,9 @@ impl Usage {
 }
 
 impl Gateway {
-    /// The owner of the groups and topics that the caller creates; `None` if it is trusted, and before cluster
-    /// version 6.
+    /// The owner of the groups and topics that the caller creates; `None` if it is trusted.
     pub(crate) fn owner(&self) -> Option<Principal> {
-        (!self.is_trusted() && self.metadata().image.has_owners()).then(|| self.caller().clone())
+        (!self.is_trusted()).then(|| self.caller().clone())
     }
 
     /// What owners hold in the cluster and in the memory of this node. Those that are nearest to their limit come
@@ -53,7 +52,7 @@ impl Gateway {
 
         let image = self.metadata().image;
         for (owner, names) in image.producers.counts() {
-            add(owner, "producer_names", *names, image.producers.limit_of(owner, image.has_owners()));
+            add(owner, "producer_names", *names, image.producers.limit_of(owner));
         }
         for owner in BTreeSet::from_iter(image.queues.values().filter_map(|queue| queue.owner.as_ref())) {
             let (held, limit) = image.queue_usage(Some(owner));

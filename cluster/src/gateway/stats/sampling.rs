@@ -68,7 +68,7 @@ impl Gateway {
         }
     }
 
-    /// The traffic of the nodes that answer. Nodes of earlier releases do not.
+    /// The traffic of the nodes that answer.
     async fn ask_nodes(&self) -> BTreeMap<NodeId, NodeTraffic> {
         let leaders = self.broker.leaders();
         if !leaders.is_alone() {

@@ -13,10 +13,9 @@ use crate::error::Error;
 use crate::forward::{LeaderWait, LogState};
 use crate::gateway::Gateway;
 use crate::gateway::description::NewTopic;
-use crate::metadata::command::{Command, CommandRejection};
+use crate::metadata::command::Command;
 use crate::metadata::history::{HistoryChange, SavedHistory, SourceLog, SourcePartition};
 use crate::metadata::image::Topic;
-use crate::metadata::version;
 use crate::security::{AccountChange, AccountEntry, Accounts, ImportPart, Operation, Resource};
 
 /// Cursors outlast so many restores in a row. A topic with thousands of partitions keeps fewer logs, and fewer epochs.
@@ -69,12 +68,11 @@ impl Gateway {
     /// `saved_id` unless another topic has that id. The call can be repeated.
     ///
     /// # Errors
-    /// As [`Gateway::create_topic`]; [`Error::ClusterChangeRefused`] before cluster version 6.
+    /// As [`Gateway::create_topic`].
     pub async fn begin_restore(&self, new: NewTopic, saved_id: TopicId) -> Result<(), Error> {
         let name = new.name.clone();
         self.authorize(Operation::Create, Resource::topic(name.as_str()))?;
         self.check_not_internal(&name)?;
-        self.check_version()?;
 
         match self.create(new, None, Some(saved_id)).await {
             Err(Error::TopicExists(_)) => {}
@@ -122,9 +120,7 @@ impl Gateway {
     /// [`Error::Access`] unless the caller is an administrator, or the error of the quorum.
     pub async fn export_accounts(&self) -> Result<Arc<Accounts>, Error> {
         self.authorize_administrator()?;
-        if self.metadata().image.has_evidence() {
-            self.broker.quorum().barrier().await?;
-        }
+        self.broker.quorum().barrier().await?;
         Ok(self.accounts())
     }
 
@@ -135,7 +131,6 @@ impl Gateway {
     /// the backup, or the error of the quorum.
     pub async fn import_accounts(&self, part: ImportPart) -> Result<(), Error> {
         self.authorize_administrator()?;
-        self.check_version()?;
         if let Some(index) = part.entries.iter().position(|entry| !entry.is_valid()) {
             return Err(violation(&format!("/entries/{index}"), "invalid-entry", "no cluster has exported this entry"));
         }
@@ -157,16 +152,6 @@ impl Gateway {
                 Ok(())
             }
         }
-    }
-
-    /// An older controller cannot read the commands of a restore, so it could not say why it refuses them.
-    fn check_version(&self) -> Result<(), Error> {
-        if self.metadata().image.cluster_version < version::OWNERS {
-            return Err(Error::ClusterChangeRefused(
-                CommandRejection::VersionTooLow { needed: version::OWNERS }.to_string(),
-            ));
-        }
-        Ok(())
     }
 
     /// The logs of all partitions, each with all acknowledged records below its high watermark.

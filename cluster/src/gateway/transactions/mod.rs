@@ -193,8 +193,7 @@ impl Gateway {
     /// Begins a long transaction. An open one of the same name is aborted.
     ///
     /// # Errors
-    /// [`Error::Invalid`], [`Error::ProducerFenced`], [`Error::Overloaded`], [`Error::LeaderUnavailable`];
-    /// [`Error::ClusterChangeRefused`] before cluster version 7.
+    /// [`Error::Invalid`], [`Error::ProducerFenced`], [`Error::Overloaded`], [`Error::LeaderUnavailable`].
     pub async fn begin_transaction(&self, options: TransactionOptions) -> Result<BegunTransaction, Error> {
         self.authorize_producer()?;
         let timeout = self.check_options(&options, Duration::from_secs(30))?;
@@ -375,7 +374,6 @@ impl Gateway {
 
     /// The topic of the coordinators. It is created at the first use.
     async fn transactions_topic(&self) -> Result<std::sync::Arc<Topic>, Error> {
-        self.check_has_transactions()?;
         if self.is_draining() {
             return Err(Error::Draining);
         }
@@ -412,7 +410,6 @@ impl Gateway {
     }
 
     fn coordinator_of(&self, id: TransactionId) -> Result<PartitionRef, Error> {
-        self.check_has_transactions()?;
         let topic = self.broker.topic(TRANSACTIONS_TOPIC).map_err(|_| TransactionError::NotFound)?;
         let index = id.producer.coordinator().filter(|index| topic.partition(*index).is_some());
         Ok(PartitionRef::new(&topic, index.ok_or(TransactionError::NotFound)?))

@@ -167,9 +167,8 @@ impl Gateway {
     /// Begins a step without parts.
     ///
     /// # Errors
-    /// [`Error::ClusterChangeRefused`] before cluster version 7.
+    /// [`Error::LeaderUnavailable`] if the cluster has no secret yet; [`Error::Overloaded`].
     pub fn transaction_step(&self) -> Result<TransactionStep, Error> {
-        self.check_has_transactions()?;
         Ok(TransactionStep {
             parts: Vec::new(),
             group: None,

@@ -38,20 +38,20 @@ const VERSION: i16 = 0;
 const OWN_TAG: usize = 1_000;
 /// A second one, for the `join_id` of a subscription.
 const JOIN_ID_TAG: usize = 1_001;
-/// An empty field of an ownership, which is present if the member is idle. Since cluster version 6.
+/// An empty field of an ownership, which is present if the member is idle.
 const IDLE_TAG: usize = 1_010;
-/// The `dropped_at` of an offset, in ms since 1970. Since cluster version 6.
+/// The `dropped_at` of an offset, in ms since 1970.
 const DROPPED_AT_TAG: usize = 1_011;
 /// The awaited topics, in the epoch of the targets: for each, 0 for a name or 1 for a pattern, its text, and its time
-/// in ms since 1970. Since cluster version 6.
+/// in ms since 1970.
 const AWAITED_TAG: usize = 1_012;
-/// The number of the transaction's step that has written an offset, unless it is 0. Since cluster version 7.
+/// The number of the transaction's step that has written an offset, unless it is 0.
 const STEP_TAG: usize = 1_013;
-/// An empty field of an offset that one of Kafka's clients has committed. Since cluster version 8.
+/// An empty field of an offset that one of Kafka's clients has committed.
 const FROM_KAFKA_TAG: usize = 1_030;
 /// Kafka's number of the topic's id in an offset value.
 const TOPIC_ID_TAG: usize = 0;
-/// The session timeout of a member of KIP-848, in ms. Since cluster version 8, as are the next two.
+/// The session timeout of a member of KIP-848, in ms.
 const CONSUMER_TAG: usize = 1_020;
 /// Kafka's number of the fields of a classic member in a subscription.
 const CLASSIC_TAG: usize = 0;

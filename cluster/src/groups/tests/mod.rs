@@ -26,7 +26,6 @@ use super::membership::MemberEpoch;
 use super::state::GroupSubscription;
 use crate::error::MemberError;
 use crate::metadata::image::{MetadataImage, PartitionState, Topic};
-use crate::metadata::version::Versions;
 
 const MEMBERS: usize = 5;
 
@@ -125,11 +124,7 @@ fn image(partitions: u32) -> Arc<MetadataImage> {
         history: Arc::default(),
         owner: None,
     };
-    Arc::new(MetadataImage {
-        topics: BTreeMap::from([(name, Arc::new(topic))]),
-        cluster_version: Versions::SUPPORTED.max,
-        ..MetadataImage::default()
-    })
+    Arc::new(MetadataImage { topics: BTreeMap::from([(name, Arc::new(topic))]), ..MetadataImage::default() })
 }
 
 /// The last two members are the same instance, so only one of them can be active.

@@ -10,7 +10,6 @@ use super::super::member_state::MemberTimeout;
 use super::super::state::GroupSubscription;
 use super::{Act, Simulation, image, member, subscription};
 use crate::metadata::image::MetadataImage;
-use crate::metadata::version;
 
 impl Simulation {
     /// Plays events of member 0, which are separated by spaces.
@@ -26,13 +25,6 @@ impl Simulation {
                 }),
                 "hold" => self.act(Act::Leave { member: 0, is_held: true }),
                 "move" => self.act(Act::Fail),
-                "old-version" => {
-                    let image = MetadataImage {
-                        cluster_version: version::EVIDENCE,
-                        ..MetadataImage::clone(&self.coordinator.image)
-                    };
-                    self.step(|coordinator, step| coordinator.refresh(Arc::new(image), step));
-                }
                 seconds => self.act(Act::Pass { seconds: seconds.parse().unwrap() }),
             }
         }
@@ -55,7 +47,6 @@ fn a_new_coordinator_knows_the_time_limit() {
         ("join call records hold move", 45),
         ("join call move records", 60),
         ("join call move records move", 60),
-        ("old-version join call 3 move", 60),
     ] {
         let mut simulation = Simulation::new();
         simulation.play(events);

@@ -11,9 +11,7 @@ mod rejection;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use tidegate_types::{
-    ClusterId, LeaderEpoch, NodeId, PartitionIndex, Timestamp, TopicId, TopicName, cluster_config, topic_config,
-};
+use tidegate_types::{ClusterId, LeaderEpoch, NodeId, PartitionIndex, Timestamp, TopicId, TopicName};
 use uuid::Uuid;
 
 pub use self::rejection::CommandRejection;
@@ -22,11 +20,9 @@ use super::history::HistoryChange;
 use super::node::{KafkaAddress, NodeProcess};
 use super::queue::{QueueDefinition, QueueId};
 use super::secret::ClusterSecret;
-use super::version::{self, ACCOUNTS, EVIDENCE, FIRST, KAFKA, NODES, OWNERS, QUEUES, TRANSACTIONS};
+use super::version::FIRST;
 use crate::security::principal::Principal;
-use crate::security::{
-    AccountChange, AccountEntry, Acl, AuditEvent, AuditKind, Operation, ResourceType, Scope, Token, TokenKind,
-};
+use crate::security::{AccountChange, AuditEvent, AuditKind};
 
 /// A change of the metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,11 +35,10 @@ pub enum Command {
         /// The secret of the cluster.
         secret: ClusterSecret,
         /// The cluster version.
-        #[serde(default = "version::first", skip_serializing_if = "version::is_first")]
         version: u8,
     },
-    /// Registers a node. Each start of the node does this. The index of the entry is the node's broker epoch. From
-    /// cluster version 2 on, a node with a `process` is fenced until [`Command::UnfenceNode`].
+    /// Registers a node. Each start of the node does this. The index of the entry is the node's broker epoch. The
+    /// node is fenced until [`Command::UnfenceNode`].
     RegisterNode {
         /// The id of the node.
         node_id: NodeId,
@@ -57,9 +52,8 @@ pub enum Command {
         rack: Option<String>,
         /// The id of the data directory.
         directory_id: Uuid,
-        /// The process that registers. Programs of cluster version 1 do not write it.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        process: Option<NodeProcess>,
+        /// The process that registers.
+        process: NodeProcess,
     },
     /// Gives a node its address for Kafka's clients. The next registration of the node removes the address.
     AdvertiseKafka {
@@ -70,8 +64,8 @@ pub enum Command {
         /// The address.
         address: KafkaAddress,
     },
-    /// Begins a new leader epoch in all partitions that a node leads. In cluster version 1 each start of the node does
-    /// this, because its logs may have become shorter: an offset names one record only together with an epoch.
+    /// Begins a new leader epoch in all partitions that a node leads. A rebuild of lost metadata does this, because the
+    /// logs already have records of earlier epochs: an offset names one record only together with an epoch.
     RaiseLeaderEpochs {
         /// The node.
         leader: NodeId,
@@ -110,7 +104,7 @@ pub enum Command {
         /// The replicas of each new partition.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         added: Vec<Vec<NodeId>>,
-        /// When they are added. Absent before cluster version 5.
+        /// When they are added; `None` if there are no new partitions.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         added_at: Option<Timestamp>,
         /// Configs to set.
@@ -325,6 +319,9 @@ pub enum Command {
         /// The queue.
         id: QueueId,
     },
+    /// Stands for a command of the next cluster version in the tests of upgrades. It changes nothing.
+    #[cfg(test)]
+    OfNextVersion,
 }
 
 impl Command {
@@ -332,40 +329,23 @@ impl Command {
     /// read it.
     pub fn cluster_version(&self) -> u8 {
         match self {
-            Self::PutQueue(_) | Self::DeleteQueue { .. } => QUEUES,
-            Self::CreateTopic { overrides: set, .. }
-            | Self::AlterTopic { set, .. }
-            | Self::AlterClusterConfig { set, .. }
-                if set.keys().any(|name| is_config_of_queues(name)) =>
-            {
-                QUEUES
-            }
-            Self::AlterGroupConfig { config, .. } if config.keys().any(|name| name.starts_with("share.")) => QUEUES,
-            Self::AdvertiseKafka { .. } | Self::CancelMoves { .. } | Self::AlterGroupConfig { .. } => KAFKA,
-            // Earlier programs take each such topic for an internal one.
-            Self::CreateTopic { name, .. } if name.as_str().starts_with("__") && !name.is_internal() => KAFKA,
-            Self::CreateTopic { overrides: set, .. }
-            | Self::AlterTopic { set, .. }
-            | Self::AlterClusterConfig { set, .. }
-                if set.iter().any(|(name, value)| is_config_of_kafka(name, value)) =>
-            {
-                KAFKA
-            }
-            Self::CreateTopic { saved_id: Some(_), .. } | Self::CreateTopic { owner: Some(_), .. } => OWNERS,
-            Self::AlterHistory { .. } | Self::AgeLeaderEpochs { .. } => OWNERS,
             Self::InitCluster { .. }
             | Self::RegisterNode { .. }
+            | Self::AdvertiseKafka { .. }
             | Self::RaiseLeaderEpochs { .. }
             | Self::CreateTopic { .. }
             | Self::AlterTopic { .. }
+            | Self::AlterHistory { .. }
+            | Self::AgeLeaderEpochs { .. }
             | Self::DeleteTopic { .. }
             | Self::ClaimProducerIds { .. }
             | Self::BindProducer { .. }
             | Self::UnbindProducer { .. }
+            | Self::UnbindProducers { .. }
             | Self::SeedClusterConfig { .. }
             | Self::AlterClusterConfig { .. }
-            | Self::FinalizeVersion { .. } => FIRST,
-            Self::UnfenceNode { .. }
+            | Self::FinalizeVersion { .. }
+            | Self::UnfenceNode { .. }
             | Self::FenceNode { .. }
             | Self::StopNode { .. }
             | Self::DrainNode { .. }
@@ -374,78 +354,22 @@ impl Command {
             | Self::Resign { .. }
             | Self::ElectLeaders { .. }
             | Self::Reassign { .. }
-            | Self::CancelReassignment { .. } => NODES,
-            Self::UnbindProducers { .. } => OWNERS,
-            Self::Accounts(change) | Self::AuditedAccounts { change, .. }
-                if has_configs_of_group(change) || has_scope(change, Scope::binds_records) =>
-            {
-                QUEUES
-            }
-            Self::Accounts(change) | Self::AuditedAccounts { change, .. } if has_transactional_id(change) => {
-                TRANSACTIONS
-            }
-            Self::Accounts(change) if creates_reusable_ticket(change) => OWNERS,
-            Self::Accounts(change) if matches!(**change, AccountChange::Import(_)) => OWNERS,
-            Self::Accounts(_) => ACCOUNTS,
-            Self::AuditedAccounts { .. } | Self::AuditWritten { .. } => OWNERS,
-            Self::ReportLogs { .. }
+            | Self::CancelReassignment { .. }
+            | Self::CancelMoves { .. }
+            | Self::AlterGroupConfig { .. }
+            | Self::Accounts(_)
+            | Self::AuditedAccounts { .. }
+            | Self::AuditWritten { .. }
+            | Self::ReportLogs { .. }
             | Self::DiscardReplicas { .. }
             | Self::AcceptLoss { .. }
-            | Self::RecoverFrom { .. } => EVIDENCE,
+            | Self::RecoverFrom { .. }
+            | Self::PutQueue(_)
+            | Self::DeleteQueue { .. } => FIRST,
+            #[cfg(test)]
+            Self::OfNextVersion => super::version::Versions::SUPPORTED.max + 1,
         }
     }
-}
-
-/// Whether programs before cluster version 9 would ignore this config.
-fn is_config_of_queues(name: &str) -> bool {
-    matches!(name, topic_config::QUEUE_HOLD | cluster_config::PUSH_NETWORKS) || name.starts_with("group.share.")
-}
-
-/// Whether programs before cluster version 8 would ignore this config or this value.
-fn is_config_of_kafka(name: &str, value: &str) -> bool {
-    match name {
-        topic_config::VALUE_ENCODING | cluster_config::AUTO_CREATE_TOPICS | cluster_config::REASSIGNMENT_THROTTLE => {
-            true
-        }
-        "cleanup.policy" | "log.cleanup.policy" => value.is_empty(),
-        "max.message.bytes" | "message.max.bytes" => value.parse().is_ok_and(|bytes: i64| bytes < 1024),
-        _ => name.starts_with("group."),
-    }
-}
-
-fn has_acl(change: &AccountChange, is_meant: impl Fn(&Acl) -> bool) -> bool {
-    match change {
-        AccountChange::AlterAcls { add, remove } => add.iter().chain(remove).any(is_meant),
-        AccountChange::Import(part) => {
-            part.entries.iter().any(|it| matches!(it, AccountEntry::Acl(acl) if is_meant(acl)))
-        }
-        _ => false,
-    }
-}
-
-fn has_configs_of_group(change: &AccountChange) -> bool {
-    let is_on_configs = |acl: &Acl| matches!(acl.operation, Operation::DescribeConfigs | Operation::AlterConfigs);
-    has_acl(change, |acl| acl.resource_type == ResourceType::Group && is_on_configs(acl))
-}
-
-fn has_scope(change: &AccountChange, is_meant: impl Fn(&Scope) -> bool) -> bool {
-    let in_token = |token: &Token| token.scope.as_ref().is_some_and(&is_meant);
-    match change {
-        AccountChange::CreateToken(token) => in_token(token),
-        AccountChange::Import(part) => {
-            part.entries.iter().any(|it| matches!(it, AccountEntry::Token(token) if in_token(token)))
-        }
-        _ => false,
-    }
-}
-
-fn has_transactional_id(change: &AccountChange) -> bool {
-    has_scope(change, |scope| !scope.transactional_ids.is_empty())
-        || has_acl(change, |acl| acl.resource_type == ResourceType::TransactionalId)
-}
-
-fn creates_reusable_ticket(change: &AccountChange) -> bool {
-    matches!(change, AccountChange::CreateToken(token) if matches!(token.kind, TokenKind::ReusableTicket { .. }))
 }
 
 /// A partition, by the id of its topic.
@@ -465,7 +389,7 @@ pub struct InSyncChange {
     /// log. A follower that was fenced meanwhile does not join.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub joining: Vec<(NodeId, u64)>,
-    /// Confirms the in-sync replicas: all have the log with which the leader began. Only cluster version 5 has this.
+    /// Confirms the in-sync replicas: all have the log with which the leader began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub floor: Option<LogTip>,
 }

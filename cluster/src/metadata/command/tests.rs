@@ -10,7 +10,7 @@ pub(crate) fn one_of_each() -> Vec<(Command, &'static str)> {
     vec![
         (
             Command::InitCluster { cluster_id, secret: ClusterSecret::new([7; 32]), version: 1 },
-            r#"{"init_cluster":{"cluster_id":"00000000-0000-0000-0000-000000000001","secret":[7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7]}}"#,
+            r#"{"init_cluster":{"cluster_id":"00000000-0000-0000-0000-000000000001","secret":[7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7],"version":1}}"#,
         ),
         (
             Command::RegisterNode {
@@ -19,9 +19,9 @@ pub(crate) fn one_of_each() -> Vec<(Command, &'static str)> {
                 peer_address: Some("127.0.0.1:8081".to_owned()),
                 rack: Some("a".to_owned()),
                 directory_id: Uuid::from_u128(3),
-                process: None,
+                process: NodeProcess { release: "0.1.0".to_owned(), ..NodeProcess::new(Uuid::from_u128(4)) },
             },
-            r#"{"register_node":{"node_id":1,"client_address":"127.0.0.1:8080","peer_address":"127.0.0.1:8081","rack":"a","directory_id":"00000000-0000-0000-0000-000000000003"}}"#,
+            r#"{"register_node":{"node_id":1,"client_address":"127.0.0.1:8080","peer_address":"127.0.0.1:8081","rack":"a","directory_id":"00000000-0000-0000-0000-000000000003","process":{"id":"00000000-0000-0000-0000-000000000004","after_clean_stop":false,"roles":{"broker":true,"controller":true},"versions":{"min":1,"max":1},"release":"0.1.0"}}}"#,
         ),
         (
             Command::CreateTopic {
@@ -71,9 +71,8 @@ pub(crate) fn one_of_each() -> Vec<(Command, &'static str)> {
     ]
 }
 
-/// The commands and fields that cluster version 2 has added.
-const OF_VERSION_2: [&str; 14] = [
-    r#"{"init_cluster":{"cluster_id":"00000000-0000-0000-0000-000000000001","secret":[7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7],"version":2}}"#,
+/// The commands about nodes and partitions.
+const OF_CONTROLLER: [&str; 15] = [
     r#"{"register_node":{"node_id":1,"client_address":"h:1","directory_id":"00000000-0000-0000-0000-000000000003","process":{"id":"00000000-0000-0000-0000-000000000004","boot_id":"b","after_clean_stop":true,"roles":{"broker":true,"controller":false},"versions":{"min":1,"max":2},"release":"0.1.0"}}}"#,
     r#"{"finalize_version":{"version":2}}"#,
     r#"{"unfence_node":{"node_id":1,"since":7,"lost":[["00000000-0000-0000-0000-000000000002",0]],"failed":[["00000000-0000-0000-0000-000000000002",1]]}}"#,
@@ -87,19 +86,21 @@ const OF_VERSION_2: [&str; 14] = [
     r#"{"elect_leaders":{"kind":"unclean","partitions":[["00000000-0000-0000-0000-000000000002",0]]}}"#,
     r#"{"reassign":{"moves":[[["00000000-0000-0000-0000-000000000002",0],[2,3]]],"throttle":1024}}"#,
     r#"{"cancel_reassignment":{"id":12}}"#,
+    r#"{"cancel_moves":{"partitions":[["00000000-0000-0000-0000-000000000002",0]]}}"#,
+    r#"{"advertise_kafka":{"node_id":1,"broker_epoch":7,"address":{"host":"h","port":9092}}}"#,
 ];
 
-/// The stored form of the commands of cluster version 2 does not change, and only the first three may be written before
-/// it.
+/// Reads a command and writes it again, which must give the same bytes.
+#[track_caller]
+fn assert_keeps_bytes(json: &str) {
+    let command: Command = serde_json::from_str(json).unwrap();
+    assert_eq!(serde_json::to_string(&command).unwrap(), json);
+}
+
+/// The stored form of the commands about nodes and partitions does not change.
 #[test]
-fn commands_of_version_2_keep_their_bytes() {
-    for (place, json) in OF_VERSION_2.into_iter().enumerate() {
-        let command: Command = serde_json::from_str(json).unwrap();
-        assert_eq!(
-            (serde_json::to_string(&command).unwrap().as_str(), command.cluster_version()),
-            (json, if place < 3 { 1 } else { 2 })
-        );
-    }
+fn commands_of_the_controller_keep_their_bytes() {
+    OF_CONTROLLER.into_iter().for_each(assert_keeps_bytes);
 }
 
 /// The stored form of commands does not change.
@@ -153,7 +154,7 @@ fn outcomes_keep_their_bytes() {
     }
 }
 
-/// The stored form of the commands for restores and gaps does not change, and none is written before cluster version 6.
+/// The stored form of the commands for restores and gaps does not change.
 #[test]
 fn commands_of_histories_keep_their_bytes() {
     for json in [
@@ -164,69 +165,13 @@ fn commands_of_histories_keep_their_bytes() {
         r#"{"age_leader_epochs":{"now":1}}"#,
         r#"{"accounts":{"import":{"export_id":ID,"first":0,"is_last":true,"entries":[{"user":{"principal":"User:a","created_at":1}}]}}}"#,
     ] {
-        let json = json.replace("ID", r#""00000000-0000-0000-0000-000000000002""#);
-        let command: Command = serde_json::from_str(&json).unwrap();
-        assert_eq!(serde_json::to_string(&command).unwrap(), json);
-        assert_eq!(command.cluster_version(), OWNERS);
+        assert_keeps_bytes(&json.replace("ID", r#""00000000-0000-0000-0000-000000000002""#));
     }
 }
 
-/// A node of version 6 could not read an ACL for a transactional id, and would drop the ids of a scope.
+/// The stored form of the commands for queues does not change.
 #[test]
-fn rights_on_transactional_ids_need_version_7() {
-    use crate::security::{ImportPart, NamePattern, Rate, Scope};
-
-    let json = r#"{"principal":"User:a","resource_type":"transactional_id","pattern_type":"literal","name":"n",
-        "operation":"write","permission":"allow"}"#;
-    let acl: Acl = serde_json::from_str(json).unwrap();
-    let scope = Scope { transactional_ids: vec![NamePattern::Name("n".to_owned())], ..Scope::default() };
-    let token = Token {
-        hash: [0; 32],
-        kind: TokenKind::Token,
-        principal: Principal::ADMIN,
-        groups: Vec::new(),
-        name: None,
-        parent: None,
-        password: None,
-        created_at: Timestamp::from_millis(0),
-        expires_at: None,
-        scope: Some(scope),
-        rate: Rate::default(),
-        can_mint: false,
-    };
-    let event = serde_json::json!({"id": Uuid::nil(), "kind": "token", "owner": "User:a", "json": "{}"});
-    let event: AuditEvent = serde_json::from_value(event).unwrap();
-    let import = |entry| ImportPart { export_id: Uuid::nil(), first: 0, is_last: true, entries: vec![entry] };
-
-    for change in [
-        AccountChange::AlterAcls { add: vec![acl.clone()], remove: Vec::new() },
-        AccountChange::AlterAcls { add: Vec::new(), remove: vec![acl.clone()] },
-        AccountChange::CreateToken(token.clone()),
-        AccountChange::Import(import(AccountEntry::Acl(acl))),
-        AccountChange::Import(import(AccountEntry::Token(token))),
-    ] {
-        let change = Box::new(change);
-        assert_eq!(Command::Accounts(change.clone()).cluster_version(), TRANSACTIONS);
-        assert_eq!(Command::AuditedAccounts { change, event: event.clone() }.cluster_version(), TRANSACTIONS);
-    }
-}
-
-/// The stored form of the commands for Kafka's clients does not change, and none is written before cluster version 8.
-#[test]
-fn commands_of_version_8_keep_their_bytes() {
-    for json in [
-        r#"{"advertise_kafka":{"node_id":1,"broker_epoch":7,"address":{"host":"h","port":9092}}}"#,
-        r#"{"alter_cluster_config":{"set":{"auto.create.topics.enable":"true"}}}"#,
-    ] {
-        let command: Command = serde_json::from_str(json).unwrap();
-        assert_eq!(serde_json::to_string(&command).unwrap(), json);
-        assert_eq!(command.cluster_version(), KAFKA);
-    }
-}
-
-/// The same for the commands of queues, and cluster version 9.
-#[test]
-fn commands_of_version_9_keep_their_bytes() {
+fn commands_of_queues_keep_their_bytes() {
     let put = concat!(
         r#"{"put_queue":{"id":1,"name":"q","revision":2,"created_at":3,"owner":"User:a","#,
         r#""runs_as":{"principal":"User:b","groups":["Group:c"],"host":"127.0.0.1"},"#,
@@ -238,9 +183,6 @@ fn commands_of_version_9_keep_their_bytes() {
         r#""signing_keys":[{"bytes":[7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7],"ends_at":10}],"#,
         r#""earlier_dead_letter_topics":["00000000-0000-0000-0000-00000000000b"]}}"#,
     );
-    for json in [put, r#"{"delete_queue":{"id":1}}"#, r#"{"alter_cluster_config":{"set":{"queue.hold.ms":"1"}}}"#] {
-        let command: Command = serde_json::from_str(json).unwrap();
-        assert_eq!(serde_json::to_string(&command).unwrap(), json);
-        assert_eq!(command.cluster_version(), crate::metadata::version::QUEUES);
-    }
+    assert_keeps_bytes(put);
+    assert_keeps_bytes(r#"{"delete_queue":{"id":1}}"#);
 }

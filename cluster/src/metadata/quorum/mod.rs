@@ -48,7 +48,7 @@ pub trait MetadataQuorum: Send + Sync + fmt::Debug {
     fn propose(&self, command: Command) -> BoxFuture<'_, Result<CommandResult, QuorumError>>;
 
     /// Waits until this node shows all changes that were answered before the call. Returns the index of the last one.
-    /// It writes nothing. Before cluster version 5, it may fail on other nodes than the leader.
+    /// It writes nothing.
     fn barrier(&self) -> BoxFuture<'_, Result<u64, QuorumError>>;
 
     /// The metadata on this node, now and after each change.

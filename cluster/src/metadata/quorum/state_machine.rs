@@ -261,7 +261,7 @@ mod tests {
                 peer_address: None,
                 rack: None,
                 directory_id: Uuid::from_u128(1),
-                process: None,
+                process: crate::metadata::image::NodeProcess::new(Uuid::nil()),
             }),
         };
         giver.apply([register(1, 1), register(2, 2)]).await.unwrap();

@@ -36,7 +36,6 @@ impl MetadataState {
 mod tests {
     use super::*;
     use crate::metadata::command::{Command, CommandResult};
-    use crate::metadata::version::OWNERS;
     use crate::security::Rate;
     use crate::security::principal::Principal;
 
@@ -45,7 +44,6 @@ mod tests {
     fn command(json: &str) -> Command {
         let command: Command = serde_json::from_str(json).unwrap();
         assert_eq!(serde_json::to_string(&command).unwrap(), json);
-        assert_eq!(command.cluster_version(), OWNERS);
         command
     }
 

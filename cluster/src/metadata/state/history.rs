@@ -26,7 +26,7 @@ impl MetadataState {
     /// topic that it restores. Kafka's clients ignore metadata with a known id and a lower epoch.
     pub(super) fn first_epoch(&self, topic: &Topic, is_restored: bool) -> LeaderEpoch {
         let after_deleted = self.image.retired_names.first_epoch(&topic.name);
-        if is_restored && self.image.has_kafka() {
+        if is_restored {
             return after_deleted.max(age(FIRST_CREATION, topic.created_at));
         }
         after_deleted
@@ -64,9 +64,8 @@ impl MetadataState {
     }
 
     pub(super) fn age_leader_epochs(&mut self, now: Timestamp, changes: &mut Changes) {
-        let has_kafka = self.image.has_kafka();
         for topic in self.image_mut().topics.values_mut() {
-            let is_restored = has_kafka && topic.history.kept_id.is_some();
+            let is_restored = topic.history.kept_id.is_some();
             let own_age = topic.history.first_epoch.get().saturating_add(age(topic.created_at, now).get());
             let saved_age = if is_restored { age(FIRST_CREATION, now) } else { LeaderEpoch::ZERO };
             let age = saved_age.max(LeaderEpoch::new(own_age.min(AGE_SECONDS_MAX)));

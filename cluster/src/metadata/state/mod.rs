@@ -95,8 +95,7 @@ impl MetadataState {
                 let node = Node {
                     peer_address: peer_address.clone(),
                     rack: rack.clone(),
-                    process: process.clone(),
-                    ..Node::new(*node_id, client_address.clone(), *directory_id, index)
+                    ..Node::new(*node_id, client_address.clone(), *directory_id, index, process.clone())
                 };
                 self.register_node(node, changes)?;
             }
@@ -146,6 +145,8 @@ impl MetadataState {
             Cmd::AuditWritten { kind, through } => self.remove_written(*kind, *through, changes),
             Cmd::PutQueue(queue) => changes.add(self.put_queue(queue)?),
             Cmd::DeleteQueue { id } => changes.add(self.delete_queue(*id)?),
+            #[cfg(test)]
+            Cmd::OfNextVersion => {}
         }
         Ok(())
     }
@@ -330,18 +331,12 @@ impl MetadataState {
         let image = self.image_mut();
         if let Some(topic) = image.topics.remove(&name) {
             Arc::make_mut(&mut image.public_ids).remove(&topic.public_id());
-            if image.has_kafka() {
-                let last_epoch = topic.partitions.iter().map(|partition| partition.leader_epoch).max();
-                Arc::make_mut(&mut image.retired_names).retire(name, last_epoch.unwrap_or_default());
-            }
+            let last_epoch = topic.partitions.iter().map(|partition| partition.leader_epoch).max();
+            Arc::make_mut(&mut image.retired_names).retire(name, last_epoch.unwrap_or_default());
         }
-        changes.add(MetadataKey::Topic(id));
-
-        if image.has_evidence() {
-            image.deleted_topics.drain(..image.deleted_topics.len().saturating_sub(DELETED_TOPICS_MAX - 1));
-            image.deleted_topics.push_back(id);
-            changes.add(MetadataKey::Cluster);
-        }
+        image.deleted_topics.drain(..image.deleted_topics.len().saturating_sub(DELETED_TOPICS_MAX - 1));
+        image.deleted_topics.push_back(id);
+        changes.keys.extend([MetadataKey::Topic(id), MetadataKey::Cluster]);
         Ok(())
     }
 
@@ -355,8 +350,7 @@ impl MetadataState {
 
     fn bind_producer(&mut self, name: &str, producer_id: i64, epoch: i64) -> Result<MetadataKey, CommandRejection> {
         let image = self.image_mut();
-        let has_owners = image.has_owners();
-        image.producers.bind(name, Producer { producer_id, epoch }, image.secret, has_owners)?;
+        image.producers.bind(name, Producer { producer_id, epoch }, image.secret)?;
         Ok(MetadataKey::Producer(name.to_owned()))
     }
 
@@ -384,9 +378,7 @@ impl MetadataState {
         self.image_mut().accounts = Arc::new(accounts);
         changes.keys.extend(keys.into_iter().map(MetadataKey::Account));
 
-        if let AccountChange::DeleteUser(user) = change
-            && self.image.has_owners()
-        {
+        if let AccountChange::DeleteUser(user) = change {
             self.unbind_producers(user, changes);
         }
         Ok(())

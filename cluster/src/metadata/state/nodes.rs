@@ -8,7 +8,7 @@ use tidegate_types::{LeaderEpoch, NodeId};
 
 use super::{Changes, MetadataState};
 use crate::metadata::command::{CommandRejection, PartitionId};
-use crate::metadata::election::Effect;
+use crate::metadata::election::{Effect, distrust};
 use crate::metadata::evidence::{Doubt, Evidence};
 use crate::metadata::image::{KafkaAddress, Node, NodeState};
 use crate::metadata::version;
@@ -22,12 +22,8 @@ impl MetadataState {
     /// can have lost acknowledged records of them.
     pub(super) fn register_node(&mut self, node: Node, changes: &mut Changes) -> Result<(), CommandRejection> {
         let node_id = node.node_id;
-        let version = self.image.cluster_version;
-        let Some(process) = node.process.clone().filter(|_| version >= version::NODES) else {
-            self.put_node(node);
-            changes.keys.insert(MetadataKey::Node(node_id));
-            return Ok(());
-        };
+        let process = &node.process;
+        let version = self.image.cluster_version.max(version::FIRST);
         if !process.versions.contains(version) {
             return Err(CommandRejection::VersionNotSupported { node_id, version });
         }
@@ -35,14 +31,14 @@ impl MetadataState {
             self.check_no_replicas(node_id)?;
         }
         let previous = self.image.nodes.get(&node_id);
-        let previous_process = previous.and_then(|previous| previous.process.as_ref());
+        let previous_process = previous.map(|previous| &previous.process);
         if previous_process.is_some_and(|previous| previous.id == process.id) {
             return Ok(());
         }
         let is_emptied = previous.is_some_and(|previous| previous.directory_id != node.directory_id);
         let may_lack_unsynced = process.may_lack_unsynced(previous_process);
         let is_drained = previous.is_some_and(|previous| previous.is_drained);
-        self.put_node(Node { state: NodeState::Fenced, since: node.broker_epoch, is_drained, ..node });
+        self.put_node(Node { is_drained, ..node });
         changes.keys.insert(MetadataKey::Node(node_id));
         self.settle_all(changes, |rules, _, partition| {
             let doubt = match rules.config.durability {
@@ -50,7 +46,7 @@ impl MetadataState {
                 Durability::Replicated if may_lack_unsynced => Doubt::Unsure,
                 Durability::Fsync | Durability::Replicated => Doubt::Restarted,
             };
-            rules.distrust(partition, node_id, doubt);
+            distrust(partition, node_id, doubt);
         });
         Ok(())
     }
@@ -80,18 +76,16 @@ impl MetadataState {
         let lost = BTreeSet::from_iter(lost);
         let failed = BTreeSet::from_iter(failed);
         self.settle_all(changes, |rules, id, partition| {
-            let may_have_lost_power =
-                !rules.has_evidence || partition.evidence.doubts.get(&node_id) == Some(&Doubt::Unsure);
+            let may_have_lost_power = partition.evidence.doubts.get(&node_id) == Some(&Doubt::Unsure);
             let doubt = match rules.config.durability {
                 // Each replica may lose records in a power cut, and one of them has to lead again.
                 Durability::Replicated if lost.contains(&id) && may_have_lost_power => Doubt::Unsure,
                 _ if lost.contains(&id) => Doubt::Lost,
                 _ if !failed.contains(&id) => return,
                 // Its report will say that the log cannot be opened.
-                _ if rules.has_evidence => Doubt::Restarted,
-                _ => Doubt::Unsure,
+                _ => Doubt::Restarted,
             };
-            rules.distrust(partition, node_id, doubt);
+            distrust(partition, node_id, doubt);
         });
         Ok(())
     }

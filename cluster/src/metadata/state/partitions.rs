@@ -8,10 +8,11 @@ use tidegate_types::{LeaderEpoch, NodeId, PartitionIndex, TopicConfig, TopicId, 
 
 use super::{Changes, MetadataState};
 use crate::metadata::command::{CommandRejection, InSyncChange, LogReport, PartitionId, RequestedElection};
-use crate::metadata::election::{Effect, ElectionKind, Rules, join_in_sync, leave_in_sync, set_replicas};
+use crate::metadata::election::{
+    Effect, ElectionKind, Rules, distrust, elect, join_in_sync, leave_in_sync, set_replicas,
+};
 use crate::metadata::evidence::Doubt;
 use crate::metadata::image::{PartitionMove, PartitionState, Reassignment, Topic};
-use crate::metadata::version;
 
 /// Reassignments that have ended and are remembered.
 const ENDED_REASSIGNMENTS_MAX: usize = 100;
@@ -33,7 +34,7 @@ impl MetadataState {
     }
 
     fn rules<'a>(&'a self, config: &'a TopicConfig) -> Rules<'a> {
-        Rules { nodes: &self.image.nodes, config, has_evidence: self.image.has_evidence() }
+        Rules { nodes: &self.image.nodes, config }
     }
 
     fn check_replicas(&self, replicas: &[NodeId]) -> Result<(), CommandRejection> {
@@ -72,9 +73,9 @@ impl MetadataState {
     /// epoch.
     pub(super) fn resign(&mut self, partitions: &[(PartitionId, LeaderEpoch)], changes: &mut Changes) {
         for (id, epochs) in by_topic(partitions.iter().copied()) {
-            self.settle_topic(id, changes, |rules, index, partition| {
+            self.settle_topic(id, changes, |_, index, partition| {
                 let leader = partition.leader.take_if(|_| epochs.get(&index) == Some(&partition.leader_epoch))?;
-                rules.distrust(partition, leader, Doubt::Unsure);
+                distrust(partition, leader, Doubt::Unsure);
                 None
             });
         }
@@ -104,14 +105,14 @@ impl MetadataState {
         changes: &mut Changes,
     ) {
         for (id, epochs) in by_topic(partitions.iter().copied()) {
-            self.settle_topic(id, changes, |rules, index, partition| {
+            self.settle_topic(id, changes, |_, index, partition| {
                 let has_other = partition.in_sync.iter().any(|node| *node != node_id);
                 let leader =
                     partition.leader.filter(|_| has_other && epochs.get(&index) == Some(&partition.leader_epoch))?;
 
-                rules.distrust(partition, node_id, Doubt::Lost);
+                distrust(partition, node_id, Doubt::Lost);
                 if leader != node_id {
-                    rules.elect(partition, leader, ElectionKind::Offline);
+                    elect(partition, leader, ElectionKind::Offline);
                 }
                 None
             });
@@ -120,9 +121,9 @@ impl MetadataState {
 
     pub(super) fn accept_loss(&mut self, partitions: &[(PartitionId, LeaderEpoch)], changes: &mut Changes) {
         for (id, epochs) in by_topic(partitions.iter().copied()) {
-            self.settle_topic(id, changes, |rules, index, partition| {
+            self.settle_topic(id, changes, |_, index, partition| {
                 let leader = partition.leader.filter(|_| epochs.get(&index) == Some(&partition.leader_epoch))?;
-                rules.elect(partition, leader, ElectionKind::Unclean);
+                elect(partition, leader, ElectionKind::Unclean);
                 None
             });
         }
@@ -236,14 +237,14 @@ impl MetadataState {
     }
 
     /// Calls `edit` for each partition of a topic, and then applies the rules to it, with the election that `edit` asks
-    /// for. Each partition that has changed gets a new partition epoch. Cluster version 1 has no such rules.
+    /// for. Each partition that has changed gets a new partition epoch.
     pub(super) fn settle_topic(
         &mut self,
         id: TopicId,
         changes: &mut Changes,
         mut edit: impl FnMut(&Rules<'_>, PartitionIndex, &mut PartitionState) -> Option<RequestedElection>,
     ) {
-        let Some(before) = self.topic(id).filter(|_| self.image.cluster_version >= version::NODES) else { return };
+        let Some(before) = self.topic(id) else { return };
         let rules = self.rules(&before.config);
         let mut partitions = before.partitions.clone();
         for ((index, partition), before_edit) in

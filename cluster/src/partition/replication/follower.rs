@@ -255,10 +255,6 @@ impl Follower {
 
     /// Takes the idempotency keys and producers of the batches that the leader has deleted or compacted.
     async fn copy_producers(&self) -> Result<(), FollowError> {
-        if !self.partition()?.context.metadata.borrow().image.has_evidence() {
-            return Ok(());
-        }
-
         let Received { response, batches: state, memory: _memory } = self.call(ReplicaCall::Producers).await?;
         let is_taken = match response {
             ReplicaResponse::Producers => {

@@ -33,7 +33,7 @@ impl Partition {
         let image = Arc::clone(&self.context.metadata.borrow().image);
         let state = image.topic(self.id.topic.as_str()).and_then(|topic| topic.partition(self.id.partition));
         let is_given_up = state.is_some_and(|state| state.evidence.unclean_epoch > last_epoch);
-        if image.has_evidence() && !is_given_up { self.offsets().high_watermark } else { Offset::ZERO }
+        if is_given_up { Offset::ZERO } else { self.offsets().high_watermark }
     }
 
     pub(super) fn is_out_of_sync(&self) -> bool {

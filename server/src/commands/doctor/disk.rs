@@ -1,10 +1,12 @@
-//! Checks the disk of a data directory: free space, and the time that a sync takes.
+//! Checks the disk of a data directory: its format version, free space, and the time that a sync takes.
 
 use std::io::{Seek, SeekFrom, Write};
 use std::path::Path;
 use std::time::Duration;
 
 use indicatif::HumanBytes;
+use tidegate_storage::files::directory_check::check_format;
+use tidegate_storage::io::RealIo;
 use tidegate_types::Clock;
 use tidegate_types::time::SystemClock;
 
@@ -16,6 +18,13 @@ const SYNCS: usize = 20;
 const BYTES: usize = 4096;
 
 pub(super) fn checks(dir: &Path) -> Vec<Check> {
+    // The other checks are left out, because they write a file.
+    if let Err(error) = check_format(&RealIo, dir) {
+        let message = error.to_string();
+        let detail = message.lines().next().unwrap_or_default();
+        let fix = "move the directory away or delete it, or give the node another one";
+        return vec![Check::not_ok(Verdict::Fail, "data format", detail, fix)];
+    }
     vec![free_space(dir), sync(dir)]
 }
 
@@ -122,6 +131,16 @@ mod tests {
         for (micros, verdict) in [(1, Verdict::Warning), (1_000, Verdict::Ok), (100_000, Verdict::Warning)] {
             assert_eq!(check_sync_times(&[Duration::from_micros(micros); 3]).verdict, verdict);
         }
+    }
+
+    #[test]
+    fn the_directory_of_a_development_build_is_reported() {
+        let dir = tempfile::tempdir().unwrap();
+        let identity = dir.path().join("meta.properties");
+        tidegate_storage::io::write_atomically(&RealIo, &identity, b"tidegate.format=2\n").unwrap();
+        let found = checks(dir.path());
+        assert_eq!(found.len(), 1, "{found:?}");
+        assert!(found[0].verdict == Verdict::Fail && found[0].detail.contains("development build"), "{found:?}");
     }
 
     /// The measurement leaves no file. The error for a missing directory names it.

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::ValueHint;
 use tidegate_cli::terminal::output::Output;
 use tidegate_cli::{Failure, Invocation};
+use tidegate_storage::files::directory_check::check_format;
 use tidegate_storage::io::{Io, RealIo};
 
 mod dump;
@@ -79,6 +80,7 @@ pub(super) fn run(command: &LogCommand, invocation: &Invocation) -> Result<(), F
             dump::run(path, *records, *indexes, output)
         }
         LogCommand::Verify { path } => {
+            check_format(&RealIo, path).map_err(findings::failure)?;
             verify::run(path, warn_if_held(path, output), output).and_then(|()| check_metadata(path))
         }
         LogCommand::Repair { path, metadata: true, yes, .. } => metadata::run(path, *yes, invocation),

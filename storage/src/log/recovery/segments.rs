@@ -12,7 +12,6 @@ use crate::files::leader_epochs::LeaderEpochs;
 use crate::files::segment_files::file_name;
 use crate::io::File;
 use crate::log::config::LogConfig;
-use crate::segment::arrivals::Traces;
 use crate::segment::batch_scan::{Damage, check_next, scan, written_behind};
 use crate::segment::disk::Disk;
 use crate::segment::manifest::ManifestEntry;
@@ -114,7 +113,7 @@ impl<'a> SegmentRecovery<'a> {
             let length = self.scope.disk.io.length(&path).map_err(Error::io("read the length of", &path))?;
             if length == known.bytes && self.scope.indexed.contains(&base) {
                 self.log_end = known.end;
-                let known = self.with_arrivals(known, &path);
+                self.last_arrival = self.last_arrival.max(known.arrivals.last);
                 let segment =
                     Segment::sealed(self.scope.disk.clone(), path, &known, Some(known.sums), self.scope.was_compacted);
                 return Ok((Arc::new(segment), Some(known)));
@@ -148,20 +147,6 @@ impl<'a> SegmentRecovery<'a> {
             position: 0,
             reason,
         })
-    }
-
-    /// The manifest entry with arrivals. Version 0 of the manifest has none; they are estimated.
-    fn with_arrivals(&mut self, known: ManifestEntry, path: &Path) -> ManifestEntry {
-        let mut arrivals = known.arrivals;
-        if !arrivals.is_known() && known.bytes > 0 {
-            let modified = self.scope.disk.io.modified(path).ok();
-            let max_timestamp = known.max_timestamp;
-            let traces =
-                Traces { known: arrivals, modified, first_timestamp: None, max_timestamp, before: self.last_arrival };
-            arrivals = traces.arrivals(self.scope.now);
-        }
-        self.last_arrival = self.last_arrival.max(arrivals.last);
-        ManifestEntry { arrivals, ..known }
     }
 
     /// Sets the arrivals of a segment that was read. They are estimated for the bytes that the manifest does not cover.

@@ -97,7 +97,7 @@ fn register(node_id: NodeId) -> Command {
         peer_address: None,
         rack: None,
         directory_id: Uuid::new_v4(),
-        process: Some(process),
+        process,
     }
 }
 

@@ -1,4 +1,4 @@
-//! The names and configs of cluster version 8.
+//! The configs of groups and of the cluster.
 
 use tidegate_types::{ClusterId, GroupId};
 use uuid::Uuid;
@@ -6,7 +6,7 @@ use uuid::Uuid;
 use crate::metadata::command::{Command, CommandRejection, CommandResult};
 use crate::metadata::image::ClusterSecret;
 use crate::metadata::state::{GROUP_CONFIGS_MAX, MetadataState};
-use crate::metadata::version::{FIRST, KAFKA};
+use crate::metadata::version::FIRST;
 
 /// Reads a command, whose bytes must not change.
 fn command(json: &str) -> Command {
@@ -27,31 +27,8 @@ fn group_timeout(group: usize, value: &str) -> Command {
 fn cluster() -> MetadataState {
     let mut state = MetadataState::default();
     let cluster_id = ClusterId::new(Uuid::nil());
-    let _ = state.apply(1, &Command::InitCluster { cluster_id, secret: ClusterSecret::new([7; 32]), version: KAFKA });
+    let _ = state.apply(1, &Command::InitCluster { cluster_id, secret: ClusterSecret::new([7; 32]), version: FIRST });
     state
-}
-
-/// No name or value is stored while a program may run that gives it another meaning.
-#[test]
-fn new_names_and_values_wait_for_version_8() {
-    let id = Uuid::nil();
-    let topic = |name: &str| {
-        let rest = r#""created_at":0,"assignments":[[1]],"replication_factor":1"#;
-        command(&format!(r#"{{"create_topic":{{"id":"{id}","name":"{name}",{rest}}}}}"#))
-    };
-    for (command, version) in [
-        (topic("__consumer_offsets"), FIRST),
-        (topic("__mine"), KAFKA),
-        (cluster_config("message.max.bytes", "1024"), FIRST),
-        (cluster_config("message.max.bytes", "1023"), KAFKA),
-        (cluster_config("log.cleanup.policy", "compact"), FIRST),
-        (cluster_config("log.cleanup.policy", ""), KAFKA),
-        (cluster_config("follower.replication.throttled.rate", "1"), KAFKA),
-        (group_timeout(0, "null"), KAFKA),
-        (command(&format!(r#"{{"cancel_moves":{{"partitions":[["{id}",0]]}}}}"#)), KAFKA),
-    ] {
-        assert_eq!(command.cluster_version(), version, "{command:?}");
-    }
 }
 
 /// A group's value comes before the cluster's. The configs are in snapshots, and their number is limited.

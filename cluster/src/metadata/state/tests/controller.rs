@@ -3,8 +3,9 @@
 use tidegate_types::PartitionIndex;
 
 use super::*;
-use crate::metadata::command::{InSyncChange, PartitionId, RequestedElection};
-use crate::metadata::image::{NodeProcess, Roles};
+use crate::metadata::codec::CodecError;
+use crate::metadata::command::{InSyncChange, LogReport, PartitionId, RequestedElection};
+use crate::metadata::evidence::{Doubt, LogTip};
 use crate::metadata::version::Versions;
 
 pub(super) fn nodes(ids: &[u64]) -> Vec<NodeId> {
@@ -20,7 +21,7 @@ pub(super) enum Start {
     Emptied,
 }
 
-/// A cluster, of version 2 unless another is given, and the commands that its nodes would propose.
+/// A cluster, and the commands that its nodes would propose.
 #[derive(Debug, Clone)]
 pub(super) struct Cluster {
     pub(super) state: MetadataState,
@@ -30,18 +31,19 @@ pub(super) struct Cluster {
 
 pub(super) const FIRST: PartitionId = (TopicId::new(Uuid::from_u128(1)), PartitionIndex::new(0));
 
+/// The end of a log with this number of records.
+pub(super) const fn tip(end: u64) -> LogTip {
+    LogTip { epoch: None, end }
+}
+
 impl Cluster {
     /// Online nodes with the ids 1, 2, … and these racks.
     pub(super) fn in_racks(racks: &[Option<String>]) -> Self {
-        Self::of_version(2, racks)
-    }
-
-    pub(super) fn of_version(version: u8, racks: &[Option<String>]) -> Self {
         let mut cluster = Self { state: MetadataState::default(), index: 0, effects: Vec::new() };
         cluster.must(&Command::InitCluster {
             cluster_id: ClusterId::new(Uuid::nil()),
             secret: ClusterSecret::new([1; 32]),
-            version,
+            version: Versions::SUPPORTED.max,
         });
         for (id, rack) in (1..).zip(racks) {
             let mut command = cluster.registration(id, Start::Emptied);
@@ -87,15 +89,11 @@ impl Cluster {
     pub(super) fn registration(&self, id: u64, start: Start) -> Command {
         let known = self.state.image.nodes.get(&node(id));
         let fresh = Uuid::from_u128(self.index.into());
-        let boot_id =
-            known.and_then(|known| known.process.as_ref()?.boot_id.clone()).filter(|_| start == Start::AfterKill);
+        let boot_id = known.and_then(|known| known.process.boot_id.clone()).filter(|_| start == Start::AfterKill);
         let process = NodeProcess {
-            id: fresh,
             boot_id: boot_id.or(Some(fresh.to_string())),
             after_clean_stop: start == Start::AfterCleanReboot,
-            roles: Roles::BOTH,
-            versions: Versions::SUPPORTED,
-            release: String::new(),
+            ..NodeProcess::new(fresh)
         };
         let directory_id = known.filter(|_| start != Start::Emptied).map_or(fresh, |known| known.directory_id);
         let rack = known.and_then(|known| known.rack.clone());
@@ -105,7 +103,7 @@ impl Cluster {
             peer_address: None,
             rack,
             directory_id,
-            process: Some(process),
+            process,
         }
     }
 
@@ -113,6 +111,7 @@ impl Cluster {
         Command::UnfenceNode { node_id: node(id), since: self.node(id).since, lost: lost.to_vec(), failed: Vec::new() }
     }
 
+    /// The leader also confirms the in-sync replicas that result, as it does while it gets records.
     pub(super) fn in_sync_change(&self, leaving: &[u64], joining: &[u64]) -> Command {
         let leaving = nodes(leaving);
         let joining = joining.iter().map(|id| (node(*id), self.node(*id).since)).collect();
@@ -122,7 +121,7 @@ impl Cluster {
                 partition_epoch: self.partition().partition_epoch,
                 leaving,
                 joining,
-                floor: None,
+                floor: Some(tip(0)),
             }],
         }
     }
@@ -149,6 +148,19 @@ impl Cluster {
 
     pub(super) fn resignation(&self) -> Command {
         Command::Resign { partitions: vec![(FIRST, self.partition().leader_epoch)] }
+    }
+
+    pub(super) fn reporting(&self, id: u64, tip: LogTip) -> Command {
+        let logs = vec![LogReport { partition: FIRST, leader_epoch: self.partition().leader_epoch, tip: Some(tip) }];
+        Command::ReportLogs { node_id: node(id), since: self.node(id).since, logs }
+    }
+
+    pub(super) fn report(&mut self, id: u64, tip: LogTip) -> &mut Self {
+        self.must(&self.reporting(id, tip))
+    }
+
+    fn confirm(&mut self) -> &mut Self {
+        self.must(&self.in_sync_change(&[], &[]))
     }
 
     fn lag(&mut self, id: u64) -> &mut Self {
@@ -198,13 +210,17 @@ fn table(replicas: &[u64], rows: &[(Step, &str)]) -> Cluster {
     cluster
 }
 
-/// The first replica that is in sync takes over. A replica that lags never does. Eligible replicas bring a partition
-/// back.
+/// The first replica that is in sync takes over. A replica that lags never does. An eligible replica brings a
+/// partition back by itself only if it has not restarted.
 #[test]
 fn offline_elections() {
     table(
         &[3, 1, 2],
-        &[(|c| c.fence(3), "1 [12] [] offline"), (|c| c.fence(1), "2 [2] [1] offline"), (|c| c.fence(2), "- [] [12]")],
+        &[
+            (|c| c.fence(3), "1 [12] [3] offline"),
+            (|c| c.fence(1), "2 [2] [31] offline"),
+            (|c| c.fence(2), "- [] [312]"),
+        ],
     );
     let cluster = table(
         &[1, 2, 3],
@@ -213,8 +229,9 @@ fn offline_elections() {
             (|c| c.fence(1), "3 [3] [1] offline"),
             (|c| c.fence(3), "- [] [13]"),
             (|c| c.restart(2, Start::AfterKill), "- [] [13]"),
-            (|c| c.restart(1, Start::AfterKill), "1 [1] [3] offline"),
-            (|c| c.catch_up(2), "1 [12] []"),
+            (|c| c.restart(1, Start::AfterKill), "- [] [13]"),
+            (|c| c.unfence(3), "3 [3] [1] offline"),
+            (|c| c.catch_up(2), "3 [23] []"),
         ],
     );
     assert_eq!(cluster.partition().leader_epoch.get(), 2, "one epoch for each election");
@@ -225,8 +242,8 @@ fn preferred_elections() {
     table(
         &[3, 2, 1],
         &[
-            (|c| c.restart(3, Start::AfterKill), "2 [21] []"),
-            (|c| c.elect(RequestedElection::Preferred), "2 [21] []"),
+            (|c| c.restart(3, Start::AfterKill), "2 [21] [3]"),
+            (|c| c.elect(RequestedElection::Preferred), "2 [21] [3]"),
             (|c| c.catch_up(3), "2 [321] []"),
             (|c| c.drain(3, true).elect(RequestedElection::Preferred), "2 [321] []"),
             (|c| c.drain(3, false).elect(RequestedElection::Preferred), "3 [321] [] preferred"),
@@ -241,18 +258,18 @@ fn shutdown_elections() {
     table(
         &[1, 2, 3],
         &[
-            (|c| c.stop(1), "2 [23] [] shutdown"),
-            (|c| c.stop(3), "2 [2] [3]"),
-            (|c| c.stop(2), "2 [2] [3]"),
-            (|c| c.fence(2), "- [] [32]"),
+            (|c| c.stop(1), "2 [23] [1] shutdown"),
+            (|c| c.stop(3), "2 [2] [13]"),
+            (|c| c.stop(2), "2 [2] [13]"),
+            (|c| c.fence(2), "- [] [132]"),
         ],
     );
     table(
         &[1, 2, 3],
         &[
             (|c| c.drain(1, true), "2 [123] [] shutdown"),
-            (|c| c.fence(2), "3 [13] [] offline"),
-            (|c| c.fence(3), "1 [1] [3] offline"),
+            (|c| c.fence(2), "3 [13] [2] offline"),
+            (|c| c.fence(3), "1 [1] [23] offline"),
             (|c| c.unfence(2).catch_up(2), "2 [12] [] shutdown"),
             (|c| c.restart(1, Start::AfterKill).catch_up(1).elect(RequestedElection::Preferred), "2 [12] []"),
         ],
@@ -279,7 +296,7 @@ fn reassignment_elections() {
     let again = Command::Reassign { moves: vec![(FIRST, nodes(&[3]))], throttle: None };
     assert_eq!(cluster.apply(&again), Err(CommandRejection::ReassignmentInProgress { id }));
     let mut only_new = cluster.clone();
-    only_new.set("min.insync.replicas", "1").fence(4).fence(5);
+    only_new.set("min.insync.replicas", "1").fence(4).fence(5).confirm();
     assert!(matches!(
         only_new.apply(&Command::CancelReassignment { id }),
         Err(CommandRejection::CancelLosesRecords { .. })
@@ -291,46 +308,48 @@ fn reassignment_elections() {
     );
 }
 
-/// Without a request or the config, a partition stays offline rather than lose records.
+/// Without a request or the config, a partition stays offline rather than lose records. The config waits for the
+/// reports of all online replicas, so that the longest log leads.
 #[test]
 fn unclean_elections() {
     let only_lagging: Step = |c| c.lag(3).fence(1).fence(2);
     table(
         &[1, 2, 3],
-        &[(only_lagging, "- [] [12]"), (|c| c.set("unclean.leader.election.enable", "true"), "3 [3] [] unclean")],
+        &[
+            (only_lagging, "- [] [12]"),
+            (|c| c.set("unclean.leader.election.enable", "true"), "- [] [12]"),
+            (|c| c.report(3, tip(5)), "3 [3] [] unclean"),
+        ],
     );
     table(&[1, 2, 3], &[(only_lagging, "- [] [12]"), (|c| c.elect(RequestedElection::Unclean), "3 [3] [] unclean")]);
     table(&[1, 2, 3], &[(|c| c.lag(2).elect(RequestedElection::Unclean), "1 [13] []")]);
 }
 
-/// A replica stays eligible over a restart unless it can have lost acknowledged records.
+/// How a replica has restarted decides how far its log is trusted. It does not lead on its own word, unless it is the
+/// only replica and has kept its disk.
 #[test]
 fn restarts_and_lost_records() {
-    for (durability, start, stays) in [
-        ("fsync", Start::AfterKill, true),
-        ("fsync", Start::AfterPowerCut, true),
-        ("fsync", Start::Emptied, false),
-        ("replicated", Start::AfterKill, true),
-        ("replicated", Start::AfterCleanReboot, true),
-        ("replicated", Start::AfterPowerCut, false),
+    for (durability, start, doubt) in [
+        ("fsync", Start::AfterKill, Doubt::Restarted),
+        ("fsync", Start::AfterPowerCut, Doubt::Restarted),
+        ("fsync", Start::Emptied, Doubt::Lost),
+        ("replicated", Start::AfterKill, Doubt::Restarted),
+        ("replicated", Start::AfterCleanReboot, Doubt::Restarted),
+        ("replicated", Start::AfterPowerCut, Doubt::Unsure),
     ] {
         let mut cluster = Cluster::with(&[1, 2]);
         cluster.set("durability", durability).fence(1).fence(2).restart(1, start);
-        assert_eq!(cluster.shows(), if stays { "1 [1] [2] offline" } else { "- [] [2]" }, "{durability} {start:?}");
+        assert_eq!(cluster.shows(), "- [] [12]", "{durability} {start:?}");
+        assert_eq!(cluster.partition().evidence.doubts[&node(1)], doubt, "{durability} {start:?}");
     }
     let mut cluster = Cluster::with(&[1, 2]);
     cluster.fence(1).fence(2);
-    assert_eq!(cluster.must(&cluster.unfencing(1, &[FIRST])).shows(), "- [] [2]");
-    assert_eq!(cluster.restart(2, Start::Emptied).shows(), "- [] []", "not even the last one leads with an empty disk");
-    let all_cut: Step = |c| {
-        c.set("durability", "replicated")
-            .fence(1)
-            .fence(2)
-            .restart(1, Start::AfterPowerCut)
-            .restart(2, Start::AfterPowerCut)
-    };
-    table(&[1, 2], &[(all_cut, "2 [2] [] offline")]);
-    table(&[1], &[(|c| c.restart(1, Start::Emptied), "1 [1] [] offline")]);
+    assert_eq!(cluster.must(&cluster.unfencing(1, &[FIRST])).shows(), "- [] [12]");
+    assert_eq!(cluster.partition().evidence.doubts[&node(1)], Doubt::Lost);
+    table(
+        &[1],
+        &[(|c| c.restart(1, Start::AfterKill), "1 [1] [] offline"), (|c| c.restart(1, Start::Emptied), "- [] [1]")],
+    );
 }
 
 /// Commands that were delayed or repeated have no effect.
@@ -339,7 +358,7 @@ fn late_commands_change_nothing() {
     let mut cluster = Cluster::with(&[1, 2, 3]);
     let fence = Command::FenceNode { node_id: node(3), since: cluster.node(3).since };
     let register = cluster.registration(3, Start::AfterKill);
-    cluster.must(&register).unfence(3);
+    cluster.must(&register).unfence(3).confirm();
     assert_eq!(cluster.apply(&fence), Err(CommandRejection::NodeChanged));
     assert_eq!(cluster.must(&register).node(3).state, NodeState::Online);
     // The follower has caught up, and has lost its disk before the controller gets the change.
@@ -354,48 +373,67 @@ fn late_commands_change_nothing() {
     );
 }
 
-/// The version rises only when all nodes support it. Until then the stored form is that of version 1.
+/// The version rises only when all nodes support it. From then on, a program without that version can neither register
+/// nor read the metadata.
 #[test]
 fn the_cluster_version_gates_the_formats() {
-    let mut cluster = Cluster {
-        state: after(&[init(), register(1), register(2), create(1, "t", &[&[1, 2]])]),
-        index: 4,
-        effects: Vec::new(),
+    let own = Versions::SUPPORTED.max;
+    let next = own + 1;
+    let upgrade = |cluster: &mut Cluster, id| {
+        let mut command = cluster.registration(id, Start::AfterKill);
+        if let Command::RegisterNode { process, .. } = &mut command {
+            process.versions.max = next;
+        }
+        cluster.must(&command);
     };
-    let format = |cluster: &Cluster| {
-        (cluster.state.record(&MetadataKey::Cluster).unwrap()[0], MetadataState::snapshot_of(&cluster.state.image)[0])
+    let formats = |cluster: &Cluster| {
+        [cluster.state.record(&MetadataKey::Cluster).unwrap()[0], MetadataState::snapshot_of(&cluster.state.image)[0]]
     };
-    let finalize = Command::FinalizeVersion { version: 2 };
-    let topic = cluster.state.record(&MetadataKey::Topic(topic_id(1)));
-    cluster.must(&cluster.registration(1, Start::AfterKill));
-    assert_eq!(cluster.apply(&finalize), Err(CommandRejection::VersionNotSupported { node_id: node(2), version: 2 }));
-    assert_eq!((format(&cluster), cluster.state.record(&MetadataKey::Topic(topic_id(1)))), ((1, 1), topic));
-    cluster.must(&cluster.registration(2, Start::AfterKill)).must(&finalize);
-    assert_eq!((format(&cluster), cluster.fence(1).shows().as_str()), ((2, 2), "2 [2] [1] offline"));
-    let mut old = cluster.registration(1, Start::AfterKill);
-    if let Command::RegisterNode { process: Some(process), .. } = &mut old {
-        process.versions.max = 1;
-    }
-    assert_eq!(cluster.apply(&old), Err(CommandRejection::VersionNotSupported { node_id: node(1), version: 2 }));
+    let unsupported = |id| Err(CommandRejection::VersionNotSupported { node_id: node(id), version: next });
+    let finalize = Command::FinalizeVersion { version: next };
+
+    let mut cluster = Cluster::in_racks(&[None, None]);
+    upgrade(&mut cluster, 1);
+    assert_eq!(cluster.apply(&finalize), unsupported(2));
+    assert_eq!(cluster.state.image.highest_common_version(), own);
+
+    upgrade(&mut cluster, 2);
+    assert_eq!(cluster.state.image.highest_common_version(), next);
+    assert_eq!(formats(&cluster), [own; 2]);
+    assert_eq!(formats(cluster.must(&finalize)), [next; 2]);
+
+    let earlier_program = cluster.registration(1, Start::AfterKill);
+    assert_eq!(cluster.apply(&earlier_program), unsupported(1));
+    let read = MetadataState::from_snapshot(&MetadataState::snapshot_of(&cluster.state.image));
+    assert!(matches!(read, Err(CodecError::Version { .. })), "{read:?}");
 }
 
-/// A leader whose log has failed makes way for a complete replica. Without one it leads again, in a new epoch.
+/// A leader whose log has failed makes way for a complete replica. Without one, the longest log leads in a new epoch.
 #[test]
 fn a_leader_resigns() {
     let resign: Step = |c| c.must(&c.resignation());
-    let mut cluster =
-        table(&[1, 2, 3], &[(resign, "2 [23] [] offline"), (resign, "3 [3] [] offline"), (resign, "3 [3] [] offline")]);
+    let cluster = table(
+        &[1, 2, 3],
+        &[
+            (resign, "2 [23] [1] offline"),
+            (resign, "3 [3] [12] offline"),
+            (resign, "- [] [123]"),
+            (|c| c.report(1, tip(8)).report(2, tip(9)).report(3, tip(10)), "3 [3] [] unclean"),
+        ],
+    );
     assert_eq!(cluster.partition().leader_epoch.get(), 3);
+
+    let mut cluster = Cluster::with(&[1, 2, 3]);
     let earlier = cluster.resignation();
     assert_eq!(
         cluster.must(&earlier).must(&earlier).partition().leader_epoch.get(),
-        4,
+        1,
         "a repeated command has no effect"
     );
 }
 
 /// After a power cut of all nodes, each replica of a topic with `durability=replicated` may find that it has lost
-/// records. The last one leads.
+/// records. The longest log leads.
 #[test]
 fn replicas_that_all_lost_unsynced_records_have_a_leader() {
     let mut cluster = Cluster::with(&[1, 2, 3]);
@@ -403,8 +441,9 @@ fn replicas_that_all_lost_unsynced_records_have_a_leader() {
     for id in [1, 2, 3] {
         cluster.must(&cluster.registration(id, Start::AfterPowerCut));
     }
-    for id in [1, 2, 3] {
+    for (id, end) in [(1, 8), (2, 10), (3, 9)] {
         cluster.must(&cluster.unfencing(id, &[FIRST]));
+        cluster.report(id, tip(end));
     }
-    assert_eq!(cluster.shows(), "3 [3] [] offline");
+    assert_eq!(cluster.shows(), "2 [2] [] unclean");
 }

@@ -5,7 +5,6 @@ use super::*;
 use crate::metadata::command::{InSyncChange, LogReport, RequestedElection};
 use crate::metadata::election::ElectionKind;
 use crate::metadata::evidence::LogTip;
-use crate::metadata::version::EVIDENCE;
 
 /// The replica that goes back in time. The order of the replicas is random, so it may be any of them.
 const LIAR: u64 = 1;
@@ -54,16 +53,9 @@ fn tip(log: &[LeaderEpoch]) -> LogTip {
 }
 
 fn cluster(replicas: &[u64]) -> Cluster {
-    let mut cluster = Cluster::of_version(EVIDENCE, &[const { None }; 5]);
+    let mut cluster = Cluster::in_racks(&[const { None }; 5]);
     cluster.must(&create(1, "t", &[replicas]));
     cluster
-}
-
-impl Cluster {
-    fn report(&mut self, id: u64, tip: LogTip) -> &mut Self {
-        let logs = vec![LogReport { partition: FIRST, leader_epoch: self.partition().leader_epoch, tip: Some(tip) }];
-        self.must(&Command::ReportLogs { node_id: node(id), since: self.node(id).since, logs })
-    }
 }
 
 #[derive(Debug)]

@@ -13,7 +13,7 @@ use tidegate_types::{ProducerStamp, Timestamp};
 use uuid::Uuid;
 
 use super::super::command::tests::one_of_each;
-use super::super::image::{BoundEpochs, KafkaAddress, NodeState};
+use super::super::image::{BoundEpochs, KafkaAddress, NodeProcess, NodeState};
 use super::*;
 use crate::metadata::history::HistoryChange;
 
@@ -34,13 +34,17 @@ fn init() -> Command {
 }
 
 fn register(id: u64) -> Command {
+    register_process(id, 0)
+}
+
+fn register_process(id: u64, process: u128) -> Command {
     Command::RegisterNode {
         node_id: node(id),
         client_address: format!("host{id}:8080"),
         peer_address: None,
         rack: None,
         directory_id: Uuid::from_u128(u128::from(id)),
-        process: None,
+        process: NodeProcess::new(Uuid::from_u128(process)),
     }
 }
 
@@ -72,11 +76,16 @@ fn delete(id: u8) -> Command {
     Command::DeleteTopic { id: topic_id(id) }
 }
 
-/// The state after these commands, which are the entries 1, 2, 3 … Each of them must be accepted.
+/// The state after these commands, which are the entries 1, 2, 3 … Each of them must be accepted. A node that
+/// registers is put online in the same entry.
 fn after(commands: &[Command]) -> MetadataState {
     let mut state = MetadataState::default();
     for (index, command) in (1..).zip(commands) {
         assert_eq!(state.apply(index, command).outcome, CommandResult::Done { version: index }, "{command:?}");
+        if let Command::RegisterNode { node_id, .. } = *command {
+            let unfence = Command::UnfenceNode { node_id, since: index, lost: Vec::new(), failed: Vec::new() };
+            assert_eq!(state.apply(index, &unfence).outcome, CommandResult::Done { version: index });
+        }
     }
     state
 }
@@ -181,7 +190,7 @@ fn images_are_immutable_and_share_topics() {
     let mut state = after(&[register(1), create(1, "a", &[&[1]]), create(2, "b", &[&[1]])]);
     let seen = Arc::clone(state.image());
     let applied = state.apply(4, &delete(2));
-    assert_eq!(applied.changed, [MetadataKey::Topic(topic_id(2))]);
+    assert_eq!(applied.changed, [MetadataKey::Cluster, MetadataKey::Topic(topic_id(2))]);
     assert!(seen.topic("b").is_some() && state.image().topic("b").is_none());
     assert!(Arc::ptr_eq(seen.topic("a").unwrap(), state.image().topic("a").unwrap()));
 }
@@ -191,8 +200,8 @@ fn images_are_immutable_and_share_topics() {
 fn the_state_keeps_its_bytes() {
     let commands: Vec<_> = one_of_each().into_iter().map(|(command, _)| command).collect();
     let state = after(&commands[..4]);
-    let cluster = r#"{"cluster_id":"00000000-0000-0000-0000-000000000001","secret":[7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7]}"#;
-    let node_record = r#"{"node_id":1,"client_address":"127.0.0.1:8080","peer_address":"127.0.0.1:8081","rack":"a","directory_id":"00000000-0000-0000-0000-000000000003","broker_epoch":2}"#;
+    let cluster = r#"{"cluster_id":"00000000-0000-0000-0000-000000000001","secret":[7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7],"version":1}"#;
+    let node_record = r#"{"node_id":1,"client_address":"127.0.0.1:8080","peer_address":"127.0.0.1:8081","rack":"a","directory_id":"00000000-0000-0000-0000-000000000003","broker_epoch":2,"process":{"id":"00000000-0000-0000-0000-000000000004","after_clean_stop":false,"roles":{"broker":true,"controller":true},"versions":{"min":1,"max":1},"release":"0.1.0"},"since":2}"#;
     let partition = r#"{"replicas":[1],"in_sync":[1],"leader":1,"leader_epoch":0}"#;
     let topic = format!(
         r#"{{"id":"00000000-0000-0000-0000-000000000002","name":"flights","created_at":1700000000000,"replication_factor":1,"partitions":[{partition},{partition},{partition}],"overrides":{{"segment.bytes":"1048576"}}}}"#
@@ -335,19 +344,6 @@ fn topics_follow_the_clusters_configs() {
     assert_eq!((before.default_partitions(), state.image().default_partitions()), (4, 5));
 }
 
-/// The record of an older cluster, which has no configs, can be read. The cluster can still get its first configs.
-#[test]
-fn older_clusters_have_no_configs_yet() {
-    let state = after(&[init(), register(1), create(1, "a", &[&[1]])]);
-    let record = String::from_utf8(state.record(&MetadataKey::Cluster).unwrap()).unwrap();
-    assert!(!record.contains("config"), "{record}");
-    let mut read = MetadataState::from_records(&[(MetadataKey::Cluster, record.into_bytes())]).unwrap();
-    let seed = Command::SeedClusterConfig { config: BTreeMap::new() };
-    assert!(matches!(read.apply(9, &seed).outcome, CommandResult::Done { .. }));
-    assert!(String::from_utf8(read.record(&MetadataKey::Cluster).unwrap()).unwrap().ends_with(r#","config":{}}"#));
-    assert_eq!(read.apply(10, &seed).outcome, CommandResult::Refused(CommandRejection::ClusterConfigExists));
-}
-
 fn any_command() -> impl Strategy<Value = Command> {
     let replicas = || prop::collection::vec(prop::collection::vec(0u64..4, 0..3), 0..4);
     let nodes =
@@ -355,7 +351,7 @@ fn any_command() -> impl Strategy<Value = Command> {
     let name = prop::sample::select(vec!["retention.ms", "segment.bytes", "retention.moons"]);
     prop_oneof![
         Just(init()),
-        (0u64..4).prop_map(register),
+        (0u64..4, 0u128..3).prop_map(|(id, process)| register_process(id, process)),
         (0u8..6, prop::sample::select(vec!["a", "b", "c"]), replicas()).prop_map(move |(id, name, ids)| {
             match create(id, name, &[]) {
                 Command::CreateTopic { id, name, created_at, replication_factor, overrides, .. } => {
@@ -415,14 +411,15 @@ proptest! {
         cut: prop::sample::Index,
     ) {
         let cut = cut.index(commands.len() + 1);
-        let mut straight = MetadataState::default();
-        let mut resumed = MetadataState::default();
-        let mut stored = BTreeMap::new();
+        let mut straight = after(&[init(), register(0), register(1)]);
+        let mut resumed = straight.clone();
+        let mut stored: BTreeMap<_, _> =
+            straight.keys().into_iter().map(|key| (key.clone(), straight.record(&key).unwrap())).collect();
         for (index, command) in commands.iter().enumerate() {
             if index == cut {
                 resumed = MetadataState::from_snapshot(&MetadataState::snapshot_of(resumed.image())).unwrap();
             }
-            let index = u64::try_from(index).unwrap();
+            let index = 4 + u64::try_from(index).unwrap();
             let applied = straight.apply(index, command);
             prop_assert_eq!(&resumed.apply(index, command), &applied);
             for key in applied.changed {
@@ -449,7 +446,7 @@ fn a_kafka_address_ends_with_its_registration() {
     let mut state = MetadataState::from_snapshot(&snapshot).unwrap();
     assert_eq!(state.image().nodes[&node(1)].kafka_address.as_ref().unwrap().to_string(), "[::1]:9092");
 
-    let _ = state.apply(4, &register(1));
+    let _ = state.apply(4, &register_process(1, 1));
     assert_eq!(state.apply(5, &advertise).outcome, CommandResult::Refused(CommandRejection::NodeChanged));
     assert_eq!(state.image().nodes[&node(1)].kafka_address, None);
 }
@@ -468,24 +465,21 @@ fn topics_are_found_by_their_public_id() {
     }
 }
 
-/// Partitions that are added later begin there too. Before version 8, older programs apply the same commands.
+/// A topic begins above the leader epochs of a deleted topic with its name, also in partitions that are added later.
 #[test]
 fn a_name_never_uses_a_leader_epoch_again() {
-    for (version, expected) in [(7, [0, 0, 0]), (8, [42, 42, 0])] {
-        let cluster_id = ClusterId::new(Uuid::from_u128(1));
-        let state = after(&[
-            Command::InitCluster { cluster_id, secret: ClusterSecret::new([1; 32]), version },
-            register(1),
-            create(1, "t", &[&[1]]),
-            Command::RaiseLeaderEpochs { leader: node(1), above: LeaderEpoch::new(40) },
-            delete(1),
-        ]);
-        let mut state = MetadataState::from_snapshot(&MetadataState::snapshot_of(state.image())).unwrap();
-        for command in [create(2, "t", &[&[1]]), alter(2, 1, &[&[1]], &[], &[]), create(3, "u", &[&[1]])] {
-            let _ = state.apply(9, &command);
-        }
-
-        let partitions = state.image().topics.values().flat_map(|topic| &topic.partitions);
-        assert_eq!(Vec::from_iter(partitions.map(|partition| partition.leader_epoch.get())), expected);
+    let state = after(&[
+        init(),
+        register(1),
+        create(1, "t", &[&[1]]),
+        Command::RaiseLeaderEpochs { leader: node(1), above: LeaderEpoch::new(40) },
+        delete(1),
+    ]);
+    let mut state = MetadataState::from_snapshot(&MetadataState::snapshot_of(state.image())).unwrap();
+    for command in [create(2, "t", &[&[1]]), alter(2, 1, &[&[1]], &[], &[]), create(3, "u", &[&[1]])] {
+        let _ = state.apply(9, &command);
     }
+
+    let partitions = state.image().topics.values().flat_map(|topic| &topic.partitions);
+    assert_eq!(Vec::from_iter(partitions.map(|partition| partition.leader_epoch.get())), [42, 42, 0]);
 }

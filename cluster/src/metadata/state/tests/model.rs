@@ -1,9 +1,10 @@
 //! Random histories of a partition on six nodes, against a model of the records that each replica has.
 
-use super::controller::{Cluster, FIRST, Start, nodes};
+use super::controller::{Cluster, FIRST, Start, nodes, tip};
 use super::*;
 use crate::metadata::command::RequestedElection;
 use crate::metadata::election::ElectionKind;
+use crate::metadata::evidence::Doubt;
 
 #[derive(Debug, Clone)]
 enum Event {
@@ -16,6 +17,10 @@ enum Event {
     Resign,
     Lag(u64),
     CatchUp(u64),
+    /// The leader confirms its in-sync replicas.
+    Confirm,
+    /// A node reports its log while the partition has no leader.
+    Report(u64),
     Elect(RequestedElection),
     Reassign(Vec<u64>),
     Cancel,
@@ -37,6 +42,8 @@ fn event() -> impl Strategy<Value = Event> {
         1 => Just(Event::Resign),
         3 => id().prop_map(Event::Lag),
         12 => id().prop_map(Event::CatchUp),
+        4 => Just(Event::Confirm),
+        8 => id().prop_map(Event::Report),
         2 => Just(Event::Elect(RequestedElection::Preferred)),
         1 => Just(Event::Elect(RequestedElection::Unclean)),
         2 => proptest::sample::subsequence(vec![1, 2, 3, 4, 5, 6], 1..=4).prop_shuffle().prop_map(Event::Reassign),
@@ -61,6 +68,7 @@ impl World {
         Some(match event {
             Event::Write => {
                 if partition.leader.is_some()
+                    && !partition.evidence.is_unconfirmed
                     && partition.in_sync.len() >= partition.in_sync_min(&cluster.state.image.topics["t"].config)
                 {
                     self.acknowledged += 1;
@@ -73,7 +81,6 @@ impl World {
             Event::Restart(id, start) => {
                 if *start == Start::Emptied {
                     self.has.remove(&node(*id));
-                    self.acknowledged *= u64::from(partition.replicas != [node(*id)]);
                 }
                 cluster.registration(*id, *start)
             }
@@ -85,6 +92,9 @@ impl World {
                 self.has.insert(node(*id), self.has.get(&partition.leader?).copied().unwrap_or(0));
                 cluster.in_sync_change(&[], &[*id])
             }
+            Event::Confirm => cluster.in_sync_change(&[], &[]),
+            Event::Report(_) if partition.leader.is_some() => return None,
+            Event::Report(id) => cluster.reporting(*id, tip(self.has.get(&node(*id)).copied().unwrap_or(0))),
             Event::Elect(kind) => Command::ElectLeaders { kind: *kind, partitions: None },
             Event::Reassign(target) => Command::Reassign { moves: vec![(FIRST, nodes(target))], throttle: None },
             Event::Cancel => Command::CancelReassignment { id: partition.moving.as_ref()?.reassignment },
@@ -107,8 +117,9 @@ impl World {
             self.acknowledged = now.leader.as_ref().map_or(0, has).min(self.acknowledged);
         }
         let complete: Vec<_> = now.in_sync.iter().chain(&now.eligible).collect();
+        let doubt = |node: &NodeId| now.evidence.doubts.get(node).copied();
         prop_assert!(
-            complete.iter().all(|node| has(node) >= self.acknowledged),
+            complete.iter().all(|node| doubt(node) == Some(Doubt::Lost) || has(node) >= self.acknowledged),
             "a replica without all records can be elected"
         );
         prop_assert!(
@@ -117,11 +128,12 @@ impl World {
         );
         prop_assert_eq!(BTreeSet::from_iter(&now.replicas).len(), now.replicas.len());
         prop_assert!(now.in_sync.iter().all(|node| image.nodes[node].state != NodeState::Fenced));
-        prop_assert!(now.eligible.is_empty() || now.in_sync.len() < now.in_sync_min(&image.topics["t"].config));
+        prop_assert!(now.eligible.is_empty() || now.evidence.is_unconfirmed || now.leader.is_none());
         match now.leader {
             Some(leader) => prop_assert!(now.in_sync.contains(&leader)),
             None => {
-                prop_assert!(complete.iter().all(|node| image.online_since(**node).is_none()), "a replica could lead")
+                let could_lead = |node: &NodeId| doubt(node).is_none() && image.online_since(*node).is_some();
+                prop_assert!(!complete.iter().any(|node| could_lead(node)), "a replica could lead")
             }
         }
         let is_elected = self.cluster.effects.iter().any(|effect| matches!(effect, Effect::Elected { .. }));
@@ -145,8 +157,8 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
 
     /// Whatever happens in whatever order, only replicas with all acknowledged records are elected cleanly, and a
-    /// partition has a leader whenever one of them is online. The records that the commands report as changed restore
-    /// the same state, and so does a snapshot.
+    /// partition has a leader whenever one of them is online and has not restarted. The records that the commands
+    /// report as changed restore the same state, and so does a snapshot.
     #[test]
     fn the_controller_keeps_its_invariants(events in proptest::collection::vec(event(), 0..150)) {
         let mut world =

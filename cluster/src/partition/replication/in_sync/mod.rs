@@ -261,7 +261,7 @@ impl InSync {
         let has_records = own.has_appends || own.high_watermark < own.log_end;
         let is_whole = in_sync > self.followers.len();
         let is_due = (self.is_unconfirmed || is_change) && (has_records || is_whole);
-        let confirms = published.image.has_evidence() && have_floor && in_sync >= self.in_sync_min && is_due;
+        let confirms = have_floor && in_sync >= self.in_sync_min && is_due;
         proposal.confirmed = confirms.then_some(own.role_start);
 
         self.has_proposed = is_change || confirms;

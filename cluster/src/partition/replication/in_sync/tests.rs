@@ -4,7 +4,7 @@ use std::time::Duration;
 use tidegate_types::LeaderEpoch;
 
 use super::*;
-use crate::metadata::image::{MetadataImage, Node, NodeState};
+use crate::metadata::image::{MetadataImage, Node, NodeProcess, NodeState};
 use crate::partition::role::RoleChange;
 
 const TWO: NodeId = NodeId::new(2);
@@ -50,7 +50,7 @@ fn review(
         rack: None,
         directory_id: uuid::Uuid::nil(),
         broker_epoch: 1,
-        process: None,
+        process: NodeProcess::new(uuid::Uuid::nil()),
         state: NodeState::Online,
         since: SINCE,
         is_drained: false,

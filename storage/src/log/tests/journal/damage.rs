@@ -1,7 +1,7 @@
 //! Damage to the journal, and to logs that have records in it.
 
 use super::*;
-use crate::io::write_atomically;
+use crate::io::{read_small, write_atomically};
 
 /// Plans and applies a repair. Returns the names of its actions.
 pub(super) fn repair(disk: &Faulty) -> Vec<&'static str> {

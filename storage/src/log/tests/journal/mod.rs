@@ -3,7 +3,6 @@
 use std::sync::mpsc;
 
 use super::*;
-use crate::io::read_small;
 use crate::{DiskPool, SyncObserver, WriteMode, inspect};
 
 mod damage;
@@ -283,17 +282,12 @@ fn a_full_disk_does_not_stop_a_start() {
     assert!(store.journal().status().is_accepting);
 }
 
-/// The format version rises with the first journal. After a clean stop the segments are whole without it, and 0 bytes
-/// remove its files.
+/// After a clean stop the segments are whole without the journal, and 0 bytes remove its files.
 #[test]
 fn a_clean_stop_needs_no_journal() {
     let disk = Faulty::new();
-    let format =
-        |disk: &Faulty| String::from_utf8(read_small(disk, &path("meta.properties")).unwrap().unwrap()).unwrap();
-    open_store(&disk).unwrap().maintain_journal(0).unwrap();
-    assert!(format(&disk).contains("tidegate.format=1\n") && disk.list(&path("journal")).is_err());
     let mut node = Node::start(&disk);
-    assert!(format(&disk).contains("tidegate.format=2\n") && node.append_all() == 3);
+    assert_eq!(node.append_all(), 3);
     node.logs.drain(..).try_for_each(|log| log.close().map(drop)).unwrap();
     node.store.note_clean_stop(1).unwrap();
     let copy = disk.after_crash(Crash::LoseAll);

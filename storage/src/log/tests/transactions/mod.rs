@@ -210,7 +210,7 @@ fn removed_markers_are_no_records() {
         let ends = |replica: &Replica| replica.log.reader().stable_ends(end);
         let running = ends(&copy);
         let disk = copy.stop();
-        // After a rollback, an older program reads the file of a log without transactions.
+        // A log without transactions has the shorter form of the file.
         let version = if end == at(7) { 1 } else { 2 };
         assert_eq!(contents(&disk, end.get(), "idempotency")[..2], [0, version]);
 

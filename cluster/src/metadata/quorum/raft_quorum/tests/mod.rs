@@ -13,6 +13,7 @@ use uuid::Uuid;
 
 use super::*;
 use crate::metadata::command::CommandRejection;
+use crate::metadata::image::NodeProcess;
 use crate::metadata::quorum::{RaftSnapshotPolicy, RaftTimeouts};
 use crate::peer::NoPeers;
 
@@ -47,7 +48,7 @@ fn register(node: u64) -> Command {
         peer_address: None,
         rack: None,
         directory_id: Uuid::from_u128(1),
-        process: None,
+        process: NodeProcess::new(Uuid::nil()),
     }
 }
 

@@ -4,7 +4,6 @@
 use parking_lot::Mutex;
 
 use super::*;
-use crate::metadata::command::RequestedElection;
 use crate::peer::message::PeerResponse;
 use crate::peer::{CallFailure, PeerAddress, Unreachable};
 
@@ -351,12 +350,11 @@ async fn newer_commands_stay_out_of_the_log() {
         Command::InitCluster { cluster_id: cluster_id(1), secret: ClusterSecret::new([1; 32]), version: 1 },
     )
     .await;
-    let elect = Command::ElectLeaders { kind: RequestedElection::Preferred, partitions: None };
     assert_eq!(
-        node.propose(elect.clone()).await,
+        node.propose(Command::OfNextVersion).await,
         Ok(CommandResult::Refused(CommandRejection::VersionTooLow { needed: 2 }))
     );
     assert_eq!(done(&node, Command::FinalizeVersion { version: 2 }).await, version + 1);
-    done(&node, elect).await;
+    done(&node, Command::OfNextVersion).await;
     quorum.stop().await;
 }
