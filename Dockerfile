@@ -8,17 +8,22 @@ COPY Cargo.toml Cargo.lock ./
 COPY types/Cargo.toml types/
 COPY storage/Cargo.toml storage/
 COPY cluster/Cargo.toml cluster/
+COPY cluster/controller/Cargo.toml cluster/controller/
 COPY api/Cargo.toml api/
+COPY api/admin/Cargo.toml api/admin/
 COPY api/kafka/Cargo.toml api/kafka/
 COPY api/listener/Cargo.toml api/listener/
 COPY client/Cargo.toml client/
 COPY client/cli/Cargo.toml client/cli/
+COPY client/transfer/Cargo.toml client/transfer/
 COPY server/Cargo.toml server/
+COPY server/allocator/Cargo.toml server/allocator/
 COPY tests/Cargo.toml tests/
 COPY tests/benches/Cargo.toml tests/benches/
 # Cargo reads no manifest without a source beside it.
-RUN for crate in types storage cluster api api/kafka api/listener client client/cli server tests tests/benches; do mkdir -p $crate/src && touch $crate/src/lib.rs; done \
-    && .ci/setup
+RUN for crate in types storage cluster cluster/controller api api/admin api/kafka api/listener client client/transfer client/cli \
+        server server/allocator tests tests/benches; do mkdir -p $crate/src && touch $crate/src/lib.rs; done \
+    && .ci/setup rocksdb
 
 COPY . .
 RUN .ci/setup console

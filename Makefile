@@ -1,7 +1,7 @@
 # Every command a person needs. `make` alone lists them. Each installs what it lacks (see .ci/setup).
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-.PHONY: help setup setup-python setup-test node harness benches run cluster dist demo test test-fast test-suite test-outside \
+.PHONY: help setup setup-python setup-test node harness benches run cluster dist demo test test-long test-fast test-suite test-outside \
 	verify fix openapi clients docs site faults bench fuzz
 
 export PROGRAMS_HOME ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/tidegate/programs
@@ -12,39 +12,41 @@ export TIDEGATE_NODEJS ?= $(CURDIR)/.node
 export KAFKA_HOME ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/tidegate/kafka
 
 CARGO := cargo
-RELEASE := --release --locked
-# Always the same two packages, so that the dependencies have the same features and are built once for all commands.
-SAME := $(RELEASE) -p tidegate-server -p tidegate-tests
+# How `make run`, `make test` and the benchmarks are built (docs/decisions/build-profiles.md). With --workspace, the dependencies have
+# the same features for every target, and are built once.
+LOCAL := --profile local --config 'build.rustflags=["-Cllvm-args=-inlinedefault-threshold=100"]' --locked --workspace
+# More code generation units take more CPU time, and pay only if cores would be idle.
+ifeq ($(shell [ "$$(getconf _NPROCESSORS_ONLN)" -ge 8 ] && echo many),many)
+export CARGO_PROFILE_LOCAL_CODEGEN_UNITS ?= 16
+endif
 TARGET := $(abspath $(or $(CARGO_TARGET_DIR),target))
-BIN := $(TARGET)/release
-# The programs that tests/cargo builds, without optimisation.
-TEST_BIN := $(TARGET)/test/release
+BIN := $(TARGET)/local
 WITH_NODEJS = PATH="$(TIDEGATE_NODEJS)/bin:$$PATH"
-# These targets build the node anyway, so their tests link its libraries (tests/cargo).
-test test-outside docs faults/crash: export LIBRARIES := optimised
+# Runs tests with the binary and the libraries of `make run`. TIER=long or TIER=outside runs the tests that `make test` ignores.
+TESTS = TIDEGATE=$(BIN)/tidegate RUSTC_WRAPPER=$(CURDIR)/tests/rustc tests/run $(if $(TIER),--tier $(TIER)) $(LOCAL) --exclude tidegate-benches --
 CONSOLE_TEST = $(WITH_NODEJS) TIDEGATE=$(BIN)/tidegate FLIGHTS=$(abspath $(FLIGHTS)) SCREENSHOTS=$(abspath $(SCREENSHOTS)) web-console/test.sh
 
 help:
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 15
 
 setup:
-	@.ci/setup console
+	@.ci/setup rocksdb console
 
 setup-python:
-	@.ci/setup python
+	@.ci/setup rocksdb python
 
 setup-test:
-	@.ci/setup console python node
+	@.ci/setup rocksdb console python node
 
-# Cargo starts with the crates that most targets wait for. The example puts `api`, which takes the longest, before `cli`.
 node: setup
-	@$(CARGO) build $(SAME) --bin tidegate -p tidegate-api --example openapi
+	@[ -e $(BIN)/tidegate ] || echo "build: compiling about 350 crates, once (14 minutes on two slow cores; the tidegate crates at the end take half of that)" >&2
+	@$(CARGO) build $(LOCAL) --bin tidegate
 
 harness: setup
-	@$(CARGO) build $(SAME) --bin tidegate --bin harness
+	@$(CARGO) build $(LOCAL) --bin tidegate --bin harness
 
 benches: setup
-	@$(CARGO) build $(SAME) --bin tidegate -p tidegate-benches --bin bench
+	@$(CARGO) build $(LOCAL) --bin tidegate --bin bench
 
 run: node ## Start a node on 127.0.0.1:8080, its data in ./tidegate-data (ARGS="--listen 127.0.0.1:9000" and the like)
 	@exec $(BIN)/tidegate serve $(ARGS)
@@ -60,49 +62,47 @@ demo: node ## Open the flight board, which needs Java and Maven; without them, t
 	@example=chat; command -v javac > /dev/null && command -v mvn > /dev/null && example=flight-board; \
 		TIDEGATE=$(BIN)/tidegate exec examples/$$example/run
 
-test: test/$(or $(WHAT),all) ## Run the tests, and list those that were skipped (ARGS=a filter; WHAT=console for the browser tests alone)
+test: test/$(or $(WHAT),all) ## Test every feature, and list the tests that were skipped (ARGS=a filter; WHAT=console for all browser tests alone)
 
-test-fast: setup ## Run the unit tests and the tidy rules (CRATE=cluster for the unit tests of one crate, ARGS=a filter)
-	@tests/run $(if $(CRATE),--crate $(CRATE),--unit) $(ARGS)
-	$(if $(CRATE)$(ARGS),,@tests/run --suite tidy::)
+test-long: TIER = long
+test-long: export TEST_LONG = 1
+test-long: test/all ## Run the tests that add volume: more seeds, all browser tests, fuzzing of the API, long examples (ARGS=a filter)
 
-test-suite: setup-test ## Run tests of the whole system on a node without optimisation, which is built sooner (ARGS=cluster::joins)
-	@tests/cargo build --workspace --bin tidegate
-	@RUST_MIN_STACK=33554432 TIDEGATE=$(TEST_BIN)/tidegate tests/run --suite $(ARGS)
+test-fast: setup ## Run unit tests without optimisation, which are built sooner after a change (CRATE=cluster ARGS=a filter)
+	@$(CARGO) test --locked --lib $(if $(CRATE),-p tidegate-$(CRATE),--workspace) -- $(ARGS)
 
-test-outside: setup-test node ## Run what needs large downloads (ARGS="kafka previous-build generated-clients examples kafka-suites kafka-clients kafka-shares kafka-engines stream-clients identity-providers autobahn production kubernetes site")
+test-suite: setup ## Run tests of the whole system on a node without optimisation (ARGS=cluster::joins)
+	@$(CARGO) test --locked --workspace --test suite -- $(ARGS)
+
+test-outside: setup-test node ## Run what needs large downloads (ARGS="kafka generated-clients examples kafka-suites kafka-clients kafka-shares kafka-engines stream-clients identity-providers autobahn production kubernetes site")
 	@tests/outside/run $(ARGS)
 
 verify: setup-test ## Everything a reviewer checks, read-only: format, lints, tests, documentation, licences
 	@.ci/setup deny
 	$(CARGO) fmt --all --check
-	tests/cargo clippy --workspace --all-targets -- -D warnings
-	RUSTDOCFLAGS="-D warnings -A rustdoc::private-intra-doc-links" tests/cargo doc --workspace --no-deps --document-private-items
+	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
+	RUSTDOCFLAGS="-D warnings -A rustdoc::private-intra-doc-links" $(CARGO) doc --locked --workspace --no-deps --document-private-items
 	$(CARGO) deny --log-level error check licenses bans sources
 	@$(MAKE) --no-print-directory test
-	LIBRARIES=optimised tests/run --crate benches
+	RUSTC_WRAPPER=$(CURDIR)/tests/rustc $(CARGO) test $(LOCAL) --bin bench
 
 fix: setup ## Rewrite what can be rewritten: format, lints, openapi.json, the guide's tables
-	tests/cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
+	$(CARGO) clippy --locked --workspace --all-targets --fix --allow-dirty --allow-staged
 	$(CARGO) fmt --all
 	cd web-console && $(WITH_NODEJS) node_modules/.bin/prettier --log-level warn --write src tests *.ts
 	$(MAKE) --no-print-directory openapi docs
 
 openapi: setup-python ## Write openapi/openapi.json anew from the handlers, its copy in 3.0.3, asyncapi.json, and the generated files of sdk
-	tests/cargo build --workspace --example openapi
-	$(TEST_BIN)/examples/openapi > openapi/openapi.json.new
-	"$(TIDEGATE_VENV)/bin/python" openapi/downconvert.py openapi/openapi.json.new > openapi/openapi-3.0.3.json.new
-	$(TEST_BIN)/examples/openapi async > openapi/asyncapi.json.new
-	mv openapi/asyncapi.json.new openapi/asyncapi.json
-	mv openapi/openapi.json.new openapi/openapi.json
+	UPDATE=1 $(CARGO) test --locked --workspace --lib the_committed_documents_are_current
+	"$(TIDEGATE_VENV)/bin/python" openapi/downconvert.py openapi/openapi.json > openapi/openapi-3.0.3.json.new
 	mv openapi/openapi-3.0.3.json.new openapi/openapi-3.0.3.json
 	"$(TIDEGATE_VENV)/bin/python" sdk/generate.py
 
 clients: setup-test ## Make clients in TypeScript, Python, Go and Java from the contract; they come to target/clients (URL=http://… tries them on a node)
 	@for language in typescript python go java; do openapi/client.sh $$language $(URL) || [ $$? = 75 ] || exit 1; done
 
-docs: node ## Write the guide's tables anew from the code
-	UPDATE=1 tests/run --suite guide::tables
+docs: setup ## Write the guide's tables anew from the code
+	UPDATE=1 $(CARGO) test --locked --workspace --test suite guide::tables
 
 site: ## Build the guide and the other documents into a site with search, and check its links (target/site; REPOSITORY_URL=… links to the sources)
 	@.ci/setup mdbook
@@ -118,8 +118,9 @@ test/% faults/% bench/%:
 	@sed -nE 's|^$(@D)/([a-z-]+):[^#]*## |\1\t|p' $(MAKEFILE_LIST) | expand -t 15
 	@[ "$*" = help ]
 
-test/all: setup-test node ## Run the tests, and list those that were skipped (ARGS=a filter)
-	@tests/run $(ARGS)
+test/all: setup-test node ## Test every feature, and list the tests that were skipped (ARGS=a filter)
+	@[ -e $(BIN)/harness ] || echo "test: compiling the tests, once (6 minutes on two slow cores); then they run for about 8" >&2
+	@$(TESTS) $(ARGS)
 
 test/console: node ## Run the console's browser tests (FLIGHTS=path/to/flights.csv.zip for 1,000,000 flights, SCREENSHOTS=folder, ARGS="-g replay")
 	@$(CONSOLE_TEST) $(ARGS)
@@ -138,9 +139,8 @@ faults/bank: setup-python harness ## Let workers book transfers while they and t
 	@exec $(BIN)/harness faults bank
 
 faults/crash: node ## Play random histories on a bad disk (SEED=n to begin at one, SECONDS_EACH=60, 0 is until one fails), cut it off at every write, and kill nodes
-	SEED=$(or $(SEED),$(shell date +%s)000000) SECONDS_EACH=$(SECONDS_EACH) $(CARGO) test $(RELEASE) -p tidegate-storage -p tidegate-tests --lib history:: -- --nocapture
-	tests/run --unit crash
-	tests/run --suite disk::crash::
+	SEED=$(or $(SEED),$(shell date +%s)000000) SECONDS_EACH=$(SECONDS_EACH) $(TESTS) history:: --nocapture
+	TEST_LONG=1 $(TESTS) crash
 
 faults/chaos: setup-python harness ## Send records over a bad network to a node that is killed again and again, and check that each is there once (REQUESTS=100000 RECORDS=1000000 KILL_EVERY=3 SEED=n)
 	@SEED=$(or $(SEED),$(shell date +%s)) exec $(BIN)/harness chaos
@@ -266,8 +266,8 @@ outside/kubernetes: node ## Follow the page for Kubernetes on a real control pla
 outside/site: site
 
 outside/autobahn: setup ## Run the Autobahn suite against an echo endpoint on the node's WebSocket code (needs Python 2.7)
-	@tests/cargo build --workspace --features tidegate-api/echo --bin tidegate
-	tests/clients/streams/autobahn.sh $(TEST_BIN)/tidegate
+	@$(CARGO) build --locked --workspace --features tidegate-api/echo --bin tidegate
+	tests/clients/streams/autobahn.sh $(TARGET)/debug/tidegate
 
 fuzz: ## Fuzz the batch decoder, the JSON scanner and the decoder of Kafka's requests (SECONDS_EACH=60)
 	@.ci/setup fuzz

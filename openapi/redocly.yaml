@@ -1,5 +1,5 @@
 # The lint of the contract (`redocly lint`): all that is recommended, as errors. What is off says why.
-# The habits that only we have (names of bodies, no inline unions, bounds of integers) are in api/src/openapi/generator_rules.rs.
+# The habits that only we have (names of bodies, no inline unions, bounds of integers) are in api/admin/src/openapi/generator_rules.rs.
 extends:
   - recommended-strict
 telemetry: off
@@ -14,7 +14,7 @@ rules:
   security-defined: off
   # Every operation has `default`, a problem; health checks have no 4xx of their own.
   operation-4xx-response: off
-  # It does not see the references to frames in `x-tidegate-stream`. A test in api/src/openapi/generator_rules.rs finds unused schemas.
+  # It does not see the references to frames in `x-tidegate-stream`. A test in api/admin/src/openapi/generator_rules.rs finds unused schemas.
   no-unused-components: off
   # Beyond what is recommended.
   operation-operationId: error

@@ -18,7 +18,7 @@ sources() {
 want=$(sources | xargs cksum | cksum)
 [ "$(cat dist/.sources 2>/dev/null)" != "$want" ] || exit 0
 
-echo "setup: building the console" >&2
+echo "setup: building the console (half a minute)" >&2
 NODE_ENV=production node_modules/.bin/vite build --logLevel warn
 node_modules/.bin/rolldown ../sdk/typescript/src/index.ts --minify --file dist/tidegate.js > /dev/null
 gzip -9 -n dist/tidegate.js

@@ -1,4 +1,4 @@
-//! The HTTP API.
+//! The HTTP server, and the routes that carry records. The crate `tidegate-admin` adds the other routes.
 //!
 //! Handlers turn requests into calls of [`tidegate_cluster::Gateway`], and results into responses. This crate knows no
 //! files and no leaders.
@@ -17,8 +17,7 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | [`openapi`] | the OpenAPI document, generated from the routes |
-//! | [`routes`] | handlers, each with its entry in that document |
+//! | [`routes`] | handlers, each with its entry in the OpenAPI document |
 //! | [`middleware`] | what applies to every request and response |
 //! | [`socket`] | the WebSocket protocol |
 //! | [`live`] | following logs: positions, shared encoding, frames |
@@ -39,40 +38,40 @@
 //! | [`error`] | problems, and the status of each error code |
 //! | [`headers`] | names of headers and media types |
 
-mod auth;
+pub mod auth;
 pub mod connection;
 pub mod error;
 mod filter;
-mod headers;
-mod live;
+pub mod headers;
+pub mod live;
 mod middleware;
-pub mod openapi;
 mod operation_list;
 pub mod peer;
 mod produce;
 mod proxies;
-mod push;
-mod records;
+pub mod push;
+pub mod records;
 pub mod request;
-mod response;
-mod routes;
-mod schemas;
+pub mod response;
+pub mod routes;
+pub mod schemas;
 mod search;
-mod socket;
+pub mod socket;
 pub mod state;
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::MatchedPath;
-use axum::http::header::CONTENT_TYPE;
 use axum::http::{Method, Uri};
 use axum::response::IntoResponse;
 use futures_util::future::BoxFuture;
 use tidegate_listener::accept::{self, ListenerConfig};
 use tidegate_types::ErrorCode;
 use tokio::net::TcpListener;
+use utoipa_axum::router::OpenApiRouter;
 
 use connection::HttpServer;
 use middleware::MiddlewareLayer;
@@ -86,9 +85,24 @@ pub use tidegate_listener::accept::listen;
 pub use tidegate_listener::jwt::{IssuerConfig, IssuerFile, Issuers};
 pub use tidegate_listener::tls;
 
+/// The routes that are not on the data path.
+#[derive(Default)]
+pub struct AdminRoutes {
+    /// Those with an entry in the OpenAPI document.
+    pub documented: OpenApiRouter<ApiState>,
+    /// The pages for people.
+    pub pages: Router<ApiState>,
+}
+
+impl fmt::Debug for AdminRoutes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AdminRoutes").finish_non_exhaustive()
+    }
+}
+
 /// The server of all routes, with the middleware around them.
-fn http_server(state: &ApiState) -> HttpServer {
-    let (routes, document) = openapi::routes().split_for_parts();
+fn http_server(state: &ApiState, admin: AdminRoutes) -> HttpServer {
+    let (routes, document) = routes::router().merge(admin.documented).split_for_parts();
     let layer = MiddlewareLayer::new(state, &document);
     let mut methods: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for Endpoint { method, path, .. } in endpoints(&document) {
@@ -96,16 +110,11 @@ fn http_server(state: &ApiState) -> HttpServer {
     }
     let methods = Arc::new(methods);
     let router: Router = routes
-        .merge(routes::node::docs::pages(openapi::page_document_json))
-        .merge(routes::node::console::pages())
-        .route(
-            "/asyncapi.json",
-            axum::routing::get(async || ([(CONTENT_TYPE, "application/json")], openapi::async_api_json())),
-        )
-        .merge(routes::node::health::defaults_of_load_balancers())
+        .merge(admin.pages)
+        .merge(routes::health::defaults_of_load_balancers())
         .fallback(async |state: ApiState, method: Method, uri: Uri| {
             if method == Method::OPTIONS && uri.path() == "*" {
-                return routes::node::health::ask_readiness(state).await.map(IntoResponse::into_response);
+                return routes::health::ask_readiness(state).await.map(IntoResponse::into_response);
             }
             Err(ApiError::new(ErrorCode::RouteNotFound, "there is no such path"))
         })
@@ -128,12 +137,17 @@ fn http_server(state: &ApiState) -> HttpServer {
 ///
 /// The futures are boxed, so that the caller's crate does not compile the server again
 /// (docs/decisions/build-profiles.md).
-pub fn serve(listener: TcpListener, state: ApiState, shutdown: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
-    Box::pin(serve_until(listener, state, shutdown))
+pub fn serve(
+    listener: TcpListener,
+    state: ApiState,
+    admin: AdminRoutes,
+    shutdown: BoxFuture<'static, ()>,
+) -> BoxFuture<'static, ()> {
+    Box::pin(serve_until(listener, state, admin, shutdown))
 }
 
-async fn serve_until(listener: TcpListener, state: ApiState, shutdown: BoxFuture<'static, ()>) {
-    let server = Arc::new(http_server(&state));
+async fn serve_until(listener: TcpListener, state: ApiState, admin: AdminRoutes, shutdown: BoxFuture<'static, ()>) {
+    let server = Arc::new(http_server(&state, admin));
     let config = ListenerConfig {
         connections: state.connection_limit(),
         // A handshake would cost what the limit is meant to save.

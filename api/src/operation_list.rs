@@ -27,3 +27,20 @@ pub(crate) fn endpoints(document: &OpenApi) -> Vec<Endpoint<'_>> {
     }
     all
 }
+
+/// The operations of `openapi/openapi.json`, which also has those of `tidegate-admin`. They have only their ids.
+#[cfg(test)]
+pub(crate) fn committed_document() -> OpenApi {
+    use utoipa::openapi::path::OperationBuilder;
+
+    let json: serde_json::Value = serde_json::from_str(include_str!("../../openapi/openapi.json")).unwrap();
+    let mut document = OpenApi::default();
+    for (path, item) in json["paths"].as_object().unwrap() {
+        for (method, operation) in item.as_object().unwrap() {
+            let method = serde_json::from_value(method.as_str().into()).unwrap();
+            let operation = OperationBuilder::new().operation_id(operation["operationId"].as_str());
+            document.paths.add_path_operation(path, vec![method], operation);
+        }
+    }
+    document
+}

@@ -201,7 +201,7 @@ impl ApiState {
     ///
     /// # Errors
     /// 503 `starting` before [`ApiState::set_gateway`], 503 `draining` during a shutdown.
-    pub(crate) fn node(&self) -> Result<&Gateway, ApiError> {
+    pub fn node(&self) -> Result<&Gateway, ApiError> {
         let gateway = self.node_of_admitted()?;
         if gateway.is_draining() {
             return Err(ApiError::new(ErrorCode::Draining, "the node is stopping"));

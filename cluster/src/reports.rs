@@ -11,10 +11,10 @@ use crate::faults::Fault;
 /// The report of one node. Fields are never renamed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct NodeReport {
+pub struct NodeReport {
     /// Its worst faults.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) faults: Vec<Fault>,
+    pub faults: Vec<Fault>,
     /// The number of its other faults.
     pub(crate) unlisted_faults: usize,
     /// The free and the total space of its disk.
@@ -28,7 +28,7 @@ pub(crate) struct NodeReport {
 }
 
 /// The reports of the nodes whose heartbeats reach the controller.
-pub(crate) type Reports = BTreeMap<NodeId, NodeReport>;
+pub type Reports = BTreeMap<NodeId, NodeReport>;
 
 /// The online nodes that cannot call `node`, or that it cannot call, although both reach the controller.
 pub(crate) fn cut_from(reports: &Reports, node: NodeId, is_online: impl Fn(NodeId) -> bool) -> BTreeSet<NodeId> {
@@ -44,11 +44,7 @@ pub(crate) fn cut_from(reports: &Reports, node: NodeId, is_online: impl Fn(NodeI
 
 /// The node that leaves the service because of cut links: the online one with the most, and then with the highest id.
 /// The controller stays.
-pub(crate) fn worst_linked(
-    reports: &Reports,
-    controller: NodeId,
-    is_online: impl Fn(NodeId) -> bool,
-) -> Option<NodeId> {
+pub fn worst_linked(reports: &Reports, controller: NodeId, is_online: impl Fn(NodeId) -> bool) -> Option<NodeId> {
     let candidates = reports.keys().copied().filter(|node| *node != controller && is_online(*node));
     let counted = candidates.map(|node| (cut_from(reports, node, &is_online).len(), node));
     counted.filter(|(cuts, _)| *cuts > 0).max().map(|(_, node)| node)

@@ -15,11 +15,11 @@ use tokio::time::{Instant, timeout};
 use crate::error::Error;
 
 /// How long a node is in doubt before it has lost its standing.
-pub(crate) const DOUBT_MAX: Duration = Duration::from_secs(1);
+pub const DOUBT_MAX: Duration = Duration::from_secs(1);
 
 /// How long a confirmation holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Lease {
+pub enum Lease {
     None,
     Until(Instant),
     /// The node is the only voter.
@@ -27,14 +27,14 @@ pub(crate) enum Lease {
 }
 
 impl Lease {
-    pub(crate) fn holds_at(self, now: Instant) -> bool {
+    pub fn holds_at(self, now: Instant) -> bool {
         self > Self::Until(now)
     }
 }
 
 /// The standing of this node.
 #[derive(Debug)]
-pub(crate) struct Standing {
+pub struct Standing {
     origin: Instant,
     /// The end of the lease, in microseconds after `origin`. Each request reads it.
     until: AtomicU64,
@@ -44,11 +44,11 @@ pub(crate) struct Standing {
 
 impl Standing {
     /// The standing of a node that needs no confirmation, until [`Standing::set`] says otherwise.
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         Self { origin: Instant::now(), until: AtomicU64::new(u64::MAX), is_lost: watch::Sender::new(false) }
     }
 
-    pub(crate) fn set(&self, lease: Lease, is_lost: bool) {
+    pub fn set(&self, lease: Lease, is_lost: bool) {
         let until = match lease {
             Lease::None => 0,
             Lease::Until(end) => self.micros(end),
@@ -81,7 +81,7 @@ impl Standing {
         if is_confirmed() { Ok(()) } else { Err(Error::Unconfirmed) }
     }
 
-    pub(crate) fn is_lost(&self) -> bool {
+    pub fn is_lost(&self) -> bool {
         *self.is_lost.borrow()
     }
 

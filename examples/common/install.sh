@@ -64,7 +64,7 @@ start() {
     if [ -z "${TIDEGATE:-}" ]; then
         need make "make, or a built binary in TIDEGATE"
         make -s -C "$root" node
-        TIDEGATE="${CARGO_TARGET_DIR:-$root/target}/release/tidegate"
+        TIDEGATE="${CARGO_TARGET_DIR:-$root/target}/local/tidegate"
     fi
     export TIDEGATE PYTHONPATH="$root/sdk/python:$root/examples/common" PYTHONDONTWRITEBYTECODE=1 PYTHONUNBUFFERED=1
     exec "$INSTALLED/venv/bin/python" main.py "$@" 9>&-

@@ -2,9 +2,7 @@
 
 use std::process::ExitCode;
 
-// RocksDB and the request path allocate from many threads at once. The system's allocator would block them.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+use tidegate_allocator as _;
 
 fn main() -> ExitCode {
     tidegate_server::panic_hook::install();

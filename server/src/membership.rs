@@ -9,12 +9,12 @@ use tidegate_api::listen;
 use tidegate_api::peer::{self, HttpTransport, PeerSecret};
 use tidegate_cluster::Broker;
 use tidegate_cluster::broker::peer_service::PeerService;
-use tidegate_cluster::controller::{Controller, MemberConfig, MemberStatus, WatchedTransport};
+use tidegate_cluster::controller::ControllerHandle;
 use tidegate_cluster::metadata::image::{ClusterSecret, VersionedImage};
-use tidegate_cluster::metadata::quorum::{
-    Bootstrap, MetadataQuorum, RaftConfig, RaftQuorum, RaftSnapshotPolicy, RaftTimeouts,
-};
+use tidegate_cluster::metadata::quorum::MetadataQuorum;
 use tidegate_cluster::peer::{NoPeers, Transport};
+use tidegate_controller::quorum::{Bootstrap, RaftConfig, RaftQuorum, RaftSnapshotPolicy, RaftTimeouts};
+use tidegate_controller::tasks::{Controller, MemberConfig, MemberStatus, WatchedTransport};
 use tidegate_storage::Store;
 use tidegate_storage::kv::KvStore;
 use tidegate_types::{ClusterId, NodeId};
@@ -97,7 +97,7 @@ impl Membership {
             joins_itself: peers.joins_itself,
         };
         let controller = Controller::start(member, Arc::clone(&quorum), Arc::clone(&transport));
-        let service = PeerService::new(Arc::clone(&controller));
+        let service = PeerService::new(Arc::clone(&controller) as _);
         let (stop, stopped) = oneshot::channel();
         let listener = tokio::spawn(peer::serve(
             listener,
@@ -175,8 +175,8 @@ impl Membership {
         Arc::clone(&self.quorum) as _
     }
 
-    pub(crate) fn controller(&self) -> Option<Arc<Controller>> {
-        self.peers.as_ref().map(|peers| Arc::clone(&peers.controller))
+    pub(crate) fn controller(&self) -> Option<Arc<dyn ControllerHandle>> {
+        self.peers.as_ref().map(|peers| Arc::clone(&peers.controller) as _)
     }
 
     pub(crate) fn transport(&self) -> Arc<dyn Transport> {

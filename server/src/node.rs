@@ -146,7 +146,8 @@ impl Node {
             // A dropped sender means the same as a message.
             let _ = stopped.await;
         };
-        let connections = tokio::spawn(tidegate_api::serve(listener, state.clone(), Box::pin(shutdown)));
+        let connections =
+            tokio::spawn(tidegate_api::serve(listener, state.clone(), tidegate_admin::routes(), Box::pin(shutdown)));
         let upkeep = tokio::spawn(telemetry::upkeep(recorder));
         tracing::info!(%address, data_dir = %config.data_dir.display(), "listening; the node is starting");
         tracing::info!(

@@ -10,14 +10,13 @@ use tidegate_api::{ApiConfig, ApiState, listen};
 use tidegate_client::Client;
 use tidegate_cluster::broker::BrokerParts;
 use tidegate_cluster::metadata::image::ClusterSecret;
-use tidegate_cluster::metadata::quorum::{
-    Bootstrap, MetadataQuorum, RaftConfig, RaftQuorum, RaftSnapshotPolicy, RaftTimeouts,
-};
+use tidegate_cluster::metadata::quorum::MetadataQuorum;
 use tidegate_cluster::peer::NoPeers;
 use tidegate_cluster::{
     Broker, BrokerConfig, CHECKPOINT_INTERVAL, COMPACTION_BACKOFF, COMPACTION_MEMORY, Gateway, IDEMPOTENCY_MEMORY,
     PRODUCER_EXPIRATION, Principal, RETENTION_CHECK_INTERVAL,
 };
+use tidegate_controller::quorum::{Bootstrap, RaftConfig, RaftQuorum, RaftSnapshotPolicy, RaftTimeouts};
 use tidegate_storage::Store;
 use tidegate_storage::io::{Faulty, Io};
 use tidegate_storage::kv::KvStore;
@@ -104,7 +103,7 @@ impl TestNode {
                 // An error means that the sender was dropped, which also stops the node.
                 let _ = stopped.await;
             };
-            tidegate_api::serve(listener, state, Box::pin(until)).await;
+            tidegate_api::serve(listener, state, tidegate_admin::routes(), Box::pin(until)).await;
         });
         Ok(Self { address, broker, quorum, stop, serving, _metadata: metadata })
     }

@@ -8,6 +8,7 @@ use std::process::Command;
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
 use kafka_protocol::records::{Compression, RecordBatchDecoder, RecordSet};
+use parking_lot::Mutex;
 use serde::Deserialize;
 
 use crate::skip::skip;
@@ -72,15 +73,12 @@ pub fn root() -> PathBuf {
 /// The path of a program in the Python environment.
 ///
 /// # Errors
-/// The environment is not installed.
+/// The environment cannot be installed.
 pub fn program(name: &str) -> anyhow::Result<PathBuf> {
     let venv = std::env::var_os("TIDEGATE_VENV").map_or_else(|| root().join(".venv"), PathBuf::from);
+    install("python")?;
     let path = venv.join("bin").join(name);
-    ensure!(
-        path.is_file(),
-        "{} is missing: `.ci/setup python` makes it (`make test` does so by itself)",
-        path.display()
-    );
+    ensure!(path.is_file(), "{} is missing", path.display());
     Ok(path)
 }
 
@@ -88,21 +86,28 @@ pub fn program(name: &str) -> anyhow::Result<PathBuf> {
 /// skipped.
 ///
 /// # Errors
-/// The packages are not installed.
+/// The packages cannot be installed.
 pub fn node_folder() -> anyhow::Result<Option<PathBuf>> {
     let folder = std::env::var_os("TIDEGATE_NODEJS").map_or_else(|| root().join(".node"), PathBuf::from);
     if folder == Path::new("none") {
         skip("TIDEGATE_NODEJS=none");
         return Ok(None);
     }
-    let is_made = folder.join("bin/node").is_file() && folder.join("node_modules").is_dir();
-    ensure!(
-        is_made,
-        "Node.js with the contract's packages is missing in {}: `.ci/setup node` makes it (`make test` does so by itself); \
-         TIDEGATE_NODEJS=none leaves out what needs it",
-        folder.display()
-    );
+    install("node")?;
     Ok(Some(folder))
+}
+
+/// Runs `.ci/setup` for these packages, once. `make test` has done that already, but plain `cargo test` has not.
+fn install(packages: &'static str) -> anyhow::Result<()> {
+    static INSTALLED: Mutex<Vec<&str>> = Mutex::new(Vec::new());
+
+    let mut installed = INSTALLED.lock();
+    if !installed.contains(&packages) {
+        let output = Command::new(root().join(".ci/setup")).arg(packages).output()?;
+        ensure!(output.status.success(), "`.ci/setup {packages}` failed: {}", String::from_utf8_lossy(&output.stderr));
+        installed.push(packages);
+    }
+    Ok(())
 }
 
 /// Runs a main class of Kafka with the jars in `$KAFKA_HOME/libs`. Returns its standard output and error.

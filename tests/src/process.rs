@@ -5,28 +5,50 @@ use std::io::{BufRead, BufReader, Read};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, LazyLock, mpsc};
 use std::thread::JoinHandle;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail, ensure};
 use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::ports::ReservedPort;
 use crate::wait::{TIMEOUT, poll};
 
-/// The path of the binary: that in the variable `TIDEGATE`, or else the one that `make run` builds.
+/// The path of the binary: the one in the variable `TIDEGATE`, or else the one that was built with this program.
 ///
 /// # Errors
-/// The binary has not been built.
+/// The binary cannot be built.
 pub fn binary() -> anyhow::Result<PathBuf> {
-    if let Some(path) = std::env::var_os("TIDEGATE") {
-        return Ok(path.into());
-    }
+    static BUILT: LazyLock<anyhow::Result<PathBuf>> = LazyLock::new(build_binary);
 
+    match std::env::var_os("TIDEGATE") {
+        Some(path) => Ok(path.into()),
+        None => BUILT.as_ref().cloned().map_err(|error| anyhow!("{error:#}")),
+    }
+}
+
+/// `cargo test --test suite` does not build the binaries of other packages, so a test would start an old one.
+fn build_binary() -> anyhow::Result<PathBuf> {
     let own = std::env::current_exe()?;
-    let path = own.ancestors().skip(1).map(|folder| folder.join("tidegate")).find(|path| path.is_file());
-    path.context("the binary `tidegate` is not beside the tests: `make test` builds it")
+    let folder = own.ancestors().skip(1).find(|folder| !folder.ends_with("deps")).context("no folder")?;
+
+    // Cargo sets this variable when it runs a test. `make` builds the binary itself.
+    if let Some(cargo) = std::env::var_os("CARGO") {
+        let mut command = Command::new(cargo);
+        command.args(["build", "--workspace", "--bin", "tidegate"]).current_dir(crate::oracle::root());
+        if let Some(profile) = folder.file_name().filter(|name| *name != "debug") {
+            command.arg("--profile").arg(profile);
+        }
+        // Build scripts that watch these variables would run again.
+        let describes_package = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
+        for (name, _) in std::env::vars_os().filter(|(name, _)| describes_package(&name.to_string_lossy())) {
+            command.env_remove(name);
+        }
+        let output = command.output()?;
+        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    }
+    Ok(folder.join("tidegate"))
 }
 
 #[derive(Debug)]

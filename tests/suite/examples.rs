@@ -28,17 +28,20 @@ fn check(name: &str) {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn chat() {
     script_output(example("chat").arg("--check")).unwrap().inspect(assert_ok);
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn orders() {
     check("orders");
 }
 
 /// Both runs are in one test, because they install into the same folder.
 #[test]
+#[ignore = "make test-long"]
 fn bank() {
     check("bank");
 

@@ -214,6 +214,8 @@ mod tests {
     use super::*;
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(crate::test_volume(32, 256)))]
+
         /// Every codec decompresses what it has compressed, and returns an error if the limit is one byte too low.
         #[test]
         fn round_trip_within_the_bound(

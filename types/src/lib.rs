@@ -70,3 +70,9 @@ pub use time::event::{EventTimeError, parse_event_time};
 pub use time::{Clock, Moment, Timestamp};
 pub use topic_config::TopicConfig;
 pub use transaction::{Outcome, ProducerEpoch, TransactionId};
+
+/// For randomised unit tests: returns `quick`, or `long` in `make test-long`, which sets the variable `TEST_LONG`.
+#[doc(hidden)]
+pub fn test_volume<T>(quick: T, long: T) -> T {
+    if std::env::var_os("TEST_LONG").is_some() { long } else { quick }
+}

@@ -18,7 +18,7 @@ const replicas = (page: Page) => cells(page, 'Partitions', 4).first().locator('.
 /** Records that a throttle of 1 KiB per second cannot copy during a test. */
 const megabytes = () => Array.from({ length: 12 }, () => randomBytes(600_000).toString('base64'));
 
-test('a throttled move is seen running, and is cancelled', async ({ page }) => {
+test('a throttled move is seen running, and is cancelled', { tag: '@quick' }, async ({ page }) => {
   await nodes.create('slow', [[1, 2]]);
   await nodes.produce('slow', megabytes());
   await open(page, 'topics/slow/overview');

@@ -105,7 +105,7 @@ test('the commands on an empty overview write the first record', async ({ page }
   await site.close();
 });
 
-test('the overview names a stuck group, and keeps its time range', async ({ page, open }) => {
+test('the overview names a stuck group, and keeps its time range', { tag: '@quick' }, async ({ page, open }) => {
   await open('');
   await expect(page.getByRole('alert').filter({ hasText: 'fraud-check' })).toContainText(/Stuck: no commits.*Next step: Read the log/);
   await expect(rows(page, 'Groups that are furthest behind').first()).toContainText(/audit.*Stopped/);
@@ -210,7 +210,7 @@ test('language, colours and time zone are chosen and kept', async ({ page, open,
   await expect(page).toHaveURL(/from=2026-07-01T12%3A00%3A01/);
 });
 
-test('each translation is used, and has the placeholders of its text', () => {
+test('each translation is used, and has the placeholders of its text', { tag: '@quick' }, () => {
   const files = readdirSync('src', { recursive: true, encoding: 'utf8' }).filter((name) => /\.tsx?$/.test(name) && !name.endsWith('zh.ts'));
   const sources = files.map((name) => readFileSync(join('src', name), 'utf8')).join();
   const names = (text: string) => new Set(text.match(/\{\w+/g));

@@ -23,7 +23,7 @@ const CASES = {
   },
 };
 
-test('keys and times keep all that they have', async () => {
+test('keys and times keep all that they have', { tag: '@quick' }, async () => {
   for (const format of ['msgpack', 'cbor'] as const)
     for (const [bytes, json] of Object.entries(CASES[format]))
       expect.soft(await decode(format, new Uint8Array(Buffer.from(bytes, 'hex'))).catch(String), bytes).toBe(json);

@@ -53,54 +53,58 @@ test('a group moves back by a time in each partition, however far each is behind
   );
 });
 
-test('offsets are reset by a plan, the reset is undone, and the group is deleted', async ({ page, open, site, expected }) => {
-  expected.push(/409/, /404.*groups\/clock/);
-  await site.create('minutes', 1);
-  await site.produce(
-    'minutes',
-    Array.from({ length: 200 }, (_, n) => ({ timestamp: Date.now() - (200 - n) * 420_000, value: n })),
-  );
-  const commit = (next_offset: number) =>
-    site.call('PUT', '/v1/groups/clock/offsets', { offsets: [{ topic: 'minutes', partition: 0, next_offset }] });
-  const committed = async () => (await site.call('GET', '/v1/groups/clock/offsets')).offsets[0].next_offset;
-  await commit(100);
-  await site.call('POST', '/v1/groups/watch/offsets/reset', { topics: ['minutes'], offset: 7, dry_run: false });
-  await open('groups/clock');
-  await button(page, 'Reset offsets').click();
-  for (const [mode, number, plan] of [
-    ['ago', '', '192+92'],
-    ['earliest', '', '0-100'],
-    ['latest', '', '200+100'],
-    ['shift', '-7', '93-7'],
-    ['offset', '120', '120+20'],
-    ['copy', 'watch', '7-93'],
-    ['back', '', '91-9'],
-  ] as const) {
-    await field(page, 'Move').selectOption(mode);
-    if (number) await field(page, /^(Offset|Group|Records; .*)$/).fill(number);
-    await expect(rows(page, 'Plan')).toHaveText([`minutes0100${plan}`]);
-  }
-  await commit(101);
-  await submit(page).click();
-  await expect(page.getByRole('alert')).toContainText('offset-changed');
-  await expect(rows(page, 'Plan')).toHaveText(['minutes010192-9']);
-  await submit(page).click();
-  await expect(page.getByText('The offsets are reset.')).toBeVisible();
-  expect(await committed()).toBe(92);
-  await button(page, 'Undo').click();
-  await expect.poll(committed).toBe(101);
+test(
+  'offsets are reset by a plan, the reset is undone, and the group is deleted',
+  { tag: '@quick' },
+  async ({ page, open, site, expected }) => {
+    expected.push(/409/, /404.*groups\/clock/);
+    await site.create('minutes', 1);
+    await site.produce(
+      'minutes',
+      Array.from({ length: 200 }, (_, n) => ({ timestamp: Date.now() - (200 - n) * 420_000, value: n })),
+    );
+    const commit = (next_offset: number) =>
+      site.call('PUT', '/v1/groups/clock/offsets', { offsets: [{ topic: 'minutes', partition: 0, next_offset }] });
+    const committed = async () => (await site.call('GET', '/v1/groups/clock/offsets')).offsets[0].next_offset;
+    await commit(100);
+    await site.call('POST', '/v1/groups/watch/offsets/reset', { topics: ['minutes'], offset: 7, dry_run: false });
+    await open('groups/clock');
+    await button(page, 'Reset offsets').click();
+    for (const [mode, number, plan] of [
+      ['ago', '', '192+92'],
+      ['earliest', '', '0-100'],
+      ['latest', '', '200+100'],
+      ['shift', '-7', '93-7'],
+      ['offset', '120', '120+20'],
+      ['copy', 'watch', '7-93'],
+      ['back', '', '91-9'],
+    ] as const) {
+      await field(page, 'Move').selectOption(mode);
+      if (number) await field(page, /^(Offset|Group|Records; .*)$/).fill(number);
+      await expect(rows(page, 'Plan')).toHaveText([`minutes0100${plan}`]);
+    }
+    await commit(101);
+    await submit(page).click();
+    await expect(page.getByRole('alert')).toContainText('offset-changed');
+    await expect(rows(page, 'Plan')).toHaveText(['minutes010192-9']);
+    await submit(page).click();
+    await expect(page.getByText('The offsets are reset.')).toBeVisible();
+    expect(await committed()).toBe(92);
+    await button(page, 'Undo').click();
+    await expect.poll(committed).toBe(101);
 
-  await button(page, 'Delete').click();
-  await field(page, 'Topic').selectOption('minutes');
-  await field(page, /To confirm/).fill('clock');
-  await submit(page).click();
-  await expect(page.getByText('The offsets are deleted.')).toBeVisible();
-  await expect(page.getByRole('dialog')).toBeHidden();
-  expect((await site.call('GET', '/v1/groups/clock/offsets')).offsets).toEqual([]);
+    await button(page, 'Delete').click();
+    await field(page, 'Topic').selectOption('minutes');
+    await field(page, /To confirm/).fill('clock');
+    await submit(page).click();
+    await expect(page.getByText('The offsets are deleted.')).toBeVisible();
+    await expect(page.getByRole('dialog')).toBeHidden();
+    expect((await site.call('GET', '/v1/groups/clock/offsets')).offsets).toEqual([]);
 
-  await button(page, 'Delete').click();
-  await field(page, /To confirm/).fill('clock');
-  await submit(page).click();
-  await expect(page.getByText('clock is deleted.')).toBeVisible();
-  await expect(site.call('GET', '/v1/groups/clock')).rejects.toThrow('group-not-found');
-});
+    await button(page, 'Delete').click();
+    await field(page, /To confirm/).fill('clock');
+    await submit(page).click();
+    await expect(page.getByText('clock is deleted.')).toBeVisible();
+    await expect(site.call('GET', '/v1/groups/clock')).rejects.toThrow('group-not-found');
+  },
+);

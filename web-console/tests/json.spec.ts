@@ -3,7 +3,7 @@
 import { expect, test } from '@playwright/test';
 import { members, parseWithRecords } from '../src/lib/json';
 
-test('members are the parts that JSON.parse finds', () => {
+test('members are the parts that JSON.parse finds', { tag: '@quick' }, () => {
   let seed = 1;
   const below = (end: number) => (seed = (seed * 48_271) % 2_147_483_647) % end;
   const text = () => Array.from({ length: below(6) }, () => '"\\{}[],:a'[below(9)]).join('');
@@ -20,7 +20,7 @@ test('members are the parts that JSON.parse finds', () => {
   }
 });
 
-test('values stay text', () => {
+test('values stay text', { tag: '@quick' }, () => {
   const parsed = parseWithRecords('{"records":[{"offset":1,"value": {"value":1e400},"headers":[{"value":"h"}]}],"next":2}');
   expect(parsed).toEqual({ records: [{ offset: 1, value: ' {"value":1e400}', headers: [{ value: 'h' }] }], next: 2 });
 });

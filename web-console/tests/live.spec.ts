@@ -2,7 +2,7 @@
 
 import { button, expect, field, rows, test } from './fixtures';
 
-test('the tail pauses, resumes, skips, and goes on exactly after a kill', async ({ page, open, site, expected }) => {
+test('the tail pauses, resumes, skips, and goes on exactly after a kill', { tag: '@quick' }, async ({ page, open, site, expected }) => {
   expected.push(/502/, /WebSocket/, /503/);
   await site.create('ticks', 3);
   let written = 0;

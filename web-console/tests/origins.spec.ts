@@ -143,7 +143,7 @@ test.describe('over plain HTTP', () => {
   }
   const config = { 'allowed.hosts': 'node.example.test' };
 
-  test('a page of the same site reads nothing and changes nothing', async ({ page, origins, start }) => {
+  test('a page of the same site reads nothing and changes nothing', { tag: '@quick' }, async ({ page, origins, start }) => {
     const site = await start(config);
     const before = await state(site);
     expect(JSON.stringify(await attackFromSibling(page, origins, site))).not.toMatch(SECRETS);

@@ -24,7 +24,7 @@ async function trouble(queue: string, topic: string) {
   await expect.poll(async () => (await site.call('GET', `/v1/queues/${queue}`)).status.dead).toBe(2);
 }
 
-test('a queue is created, its dead letters are chosen, and it is paused and deleted', async ({ page }) => {
+test('a queue is created, its dead letters are chosen, and it is paused and deleted', { tag: '@quick' }, async ({ page }) => {
   await site.create('orders', 1);
   await page.goto(`${site.url}/console/queues`);
   await button(page, 'Create a queue').click();

@@ -21,7 +21,7 @@ async function expectFound(page: Page, count: number) {
   await expect(status(page)).toContainText(new RegExp(`^${count.toLocaleString('en')} found`));
 }
 
-test('records are read from the end, the start, an offset, a time, and around a record', async ({ page, open }) => {
+test('records are read from the end, the start, an offset, a time, and around a record', { tag: '@quick' }, async ({ page, open }) => {
   const first = rows(page, 'Records').first();
   await open('topics/flights');
   await expect(first).toContainText(JSON.stringify(flight(FLIGHT_COUNT - 1)).slice(0, 200));
@@ -65,7 +65,7 @@ test("yesterday's records of a key come from one partition", async ({ page, open
   await expectFound(page, count);
 });
 
-test('text, header and expression select records, and the progress is honest', async ({ page, open, expected }) => {
+test('text, header and expression select records, and the progress is honest', { tag: '@quick' }, async ({ page, open, expected }) => {
   expected.push(/422/);
   await open('topics/flights');
   await button(page, 'More').click();
@@ -177,7 +177,7 @@ test('downloads and copied commands return the same records', async ({ page, ope
   expect((await download('CSV')).split('\r\n')).toHaveLength(FLIGHT_COUNT + 2);
 });
 
-test('a record is produced once, although the answer is lost', async ({ page, open, site, expected }) => {
+test('a record is produced once, although the answer is lost', { tag: '@quick' }, async ({ page, open, site, expected }) => {
   expected.push(/502/);
   await site.create('typed', 2);
   await open('topics/typed');

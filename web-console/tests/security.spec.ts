@@ -117,32 +117,36 @@ for (const [name, { enter, learns, reads }] of Object.entries(CALLERS)) {
   });
 }
 
-test('a password leads to the page that was asked for, and nothing of it stays for the next user', async ({ page, open, guarded }) => {
-  await Promise.all([addUser(guarded, 'ann', [TOPIC]), addUser(guarded, 'bob')]);
-  // The page of a queue has a parameter `state`, as the answer of an OpenID provider has.
-  await open(`topics/${TOPIC}?state=dead&text=record`);
-  await signIn(page, 'ann', 'not the password');
-  await expect(page.getByRole('alert')).toHaveText('The user or the password is wrong.');
-  await signIn(page, 'ann');
-  await expect(rows(page, 'Records')).toContainText([RECORD]);
-  await expect(page).toHaveURL(/text=record$/);
-  await page.getByRole('banner').getByRole('link', { name: 'Topics' }).click();
-  await expect(rows(page, 'Topics')).toContainText([TOPIC]);
+test(
+  'a password leads to the page that was asked for, and nothing of it stays for the next user',
+  { tag: '@quick' },
+  async ({ page, open, guarded }) => {
+    await Promise.all([addUser(guarded, 'ann', [TOPIC]), addUser(guarded, 'bob')]);
+    // The page of a queue has a parameter `state`, as the answer of an OpenID provider has.
+    await open(`topics/${TOPIC}?state=dead&text=record`);
+    await signIn(page, 'ann', 'not the password');
+    await expect(page.getByRole('alert')).toHaveText('The user or the password is wrong.');
+    await signIn(page, 'ann');
+    await expect(rows(page, 'Records')).toContainText([RECORD]);
+    await expect(page).toHaveURL(/text=record$/);
+    await page.getByRole('banner').getByRole('link', { name: 'Topics' }).click();
+    await expect(rows(page, 'Topics')).toContainText([TOPIC]);
 
-  const cookies = await page.context().cookies();
-  expect(cookies).toMatchObject([{ name: 'tidegate_session', httpOnly: true, sameSite: 'Strict' }]);
-  await button(page, 'Signed in as User:ann').click();
-  await page.getByRole('menuitem', { name: 'Sign out' }).click();
-  await expect(signInPage(page)).toBeVisible();
-  expect(await page.context().cookies()).toEqual([]);
-  const replayed = await fetch(`${guarded.url}/v1/topics`, { headers: { Cookie: `tidegate_session=${cookies[0]!.value}` } });
-  expect(replayed.status).toBe(401);
+    const cookies = await page.context().cookies();
+    expect(cookies).toMatchObject([{ name: 'tidegate_session', httpOnly: true, sameSite: 'Strict' }]);
+    await button(page, 'Signed in as User:ann').click();
+    await page.getByRole('menuitem', { name: 'Sign out' }).click();
+    await expect(signInPage(page)).toBeVisible();
+    expect(await page.context().cookies()).toEqual([]);
+    const replayed = await fetch(`${guarded.url}/v1/topics`, { headers: { Cookie: `tidegate_session=${cookies[0]!.value}` } });
+    expect(replayed.status).toBe(401);
 
-  await page.route('**/v1/stats/topics*', () => {});
-  await signIn(page, 'bob');
-  await expect(page.getByRole('heading', { name: 'Topics' })).toBeVisible();
-  expect(await page.content()).not.toContain(TOPIC);
-});
+    await page.route('**/v1/stats/topics*', () => {});
+    await signIn(page, 'bob');
+    await expect(page.getByRole('heading', { name: 'Topics' })).toBeVisible();
+    expect(await page.content()).not.toContain(TOPIC);
+  },
+);
 
 test('a token signs in, and scripts cannot read it afterwards', async ({ page, open, guarded }) => {
   await addUser(guarded, 'cora');
@@ -223,7 +227,7 @@ test('the page of access lists, checks and revokes', async ({ page, open, guarde
   await expect(guarded.call('GET', '/v1/topics', undefined, { Authorization: `Bearer ${key}` })).rejects.toThrow('unauthenticated');
 });
 
-test('users, keys, tokens and ACLs are made, and the audit trail has that', async ({ page, open, guarded }) => {
+test('users, keys, tokens and ACLs are made, and the audit trail has that', { tag: '@quick' }, async ({ page, open, guarded }) => {
   const secret = async () => {
     await submit(page).click();
     const text = await page.getByRole('dialog').locator('pre').textContent();

@@ -10,7 +10,7 @@ import { join, resolve } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 
 const [HOST, PREFIX] = ['127.0.0.1', '/prefix'];
-export const BINARY = resolve(process.env.TIDEGATE ?? '../target/release/tidegate');
+export const BINARY = resolve(process.env.TIDEGATE ?? '../target/local/tidegate');
 
 export class Site {
   readonly data = mkdtempSync(join(tmpdir(), 'tidegate-console-'));

@@ -24,7 +24,7 @@ test('the list is filtered, sorted and paged, and the URL has its state', async 
   await expect(rows(page, 'Topics')).toContainText(['__consumer_offsets']);
 });
 
-test('a topic is created, grown, cloned and deleted', async ({ page, open, site, expected }) => {
+test('a topic is created, grown, cloned and deleted', { tag: '@quick' }, async ({ page, open, site, expected }) => {
   expected.push(/409/, /404.*topics\/life/);
   await open('topics');
   await button(page, 'Create a topic').click();
@@ -82,7 +82,7 @@ test('several topics are deleted at once', async ({ page, open, site }) => {
   await expect(rows(page, 'Topics')).toHaveText([/^tmp-b/]);
 });
 
-test('configs change only after their plan', async ({ page, open, site, expected }) => {
+test('configs change only after their plan', { tag: '@quick' }, async ({ page, open, site, expected }) => {
   expected.push(/422/);
   await site.create('tuned', 1, { durability: 'replicated' });
   const values = async () => {

@@ -24,7 +24,7 @@ async function holdUp(topic: string): Promise<string> {
   return begun.transaction_id;
 }
 
-test('a topic leads to its open transaction, and the abort frees its readers', async ({ page, context }) => {
+test('a topic leads to its open transaction, and the abort frees its readers', { tag: '@quick' }, async ({ page, context }) => {
   const id = await holdUp('ledger');
   const tail = await context.newPage();
   await tail.goto(`${site.url}/console/topics/ledger?view=live`);

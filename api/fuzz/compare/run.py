@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Compares the JSON scanner with serde_json, and both with a whole produce request. Needs valgrind.
 
-Usage: api/fuzz/compare/run.py target/release/tidegate
+Usage: api/fuzz/compare/run.py target/local/tidegate
 """
 import contextlib, http.client, json, pathlib, random, re, socket, statistics, subprocess, sys, tempfile, time
 

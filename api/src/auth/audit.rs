@@ -69,11 +69,11 @@ impl AuditedBody {
 
 /// In the extensions of a response: the request needs no event.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct NothingChanged;
+pub struct NothingChanged;
 
 /// In the extensions of a response: the token that the request has made.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct CreatedToken(pub(crate) TokenId);
+pub struct CreatedToken(pub TokenId);
 
 /// Whether an error refuses a caller for its credential, its rights or its origin.
 pub(crate) fn is_refusal(error: &ApiError) -> bool {

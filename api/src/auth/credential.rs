@@ -14,7 +14,8 @@ const TICKET_PARAMETER: &str = "ticket=";
 
 /// A credential as a request carries it. It has no `Debug`, so that it cannot reach a log.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum HttpCredential<'r> {
+#[expect(missing_debug_implementations, reason = "it must not reach a log")]
+pub enum HttpCredential<'r> {
     /// A token or a JWT in a header, a subprotocol or a frame.
     Bearer(&'r str),
     /// A user and a password, as base64.
@@ -30,11 +31,7 @@ impl<'r> HttpCredential<'r> {
     ///
     /// # Errors
     /// There is none, or `Authorization` cannot be read.
-    pub(crate) fn of(
-        headers: &'r HeaderMap,
-        cookie_name: &str,
-        subject: Option<&'r str>,
-    ) -> Result<Self, CredentialFault> {
+    pub fn of(headers: &'r HeaderMap, cookie_name: &str, subject: Option<&'r str>) -> Result<Self, CredentialFault> {
         let mut values = headers.get_all(AUTHORIZATION).iter();
         if let Some(value) = values.next() {
             let text = std::str::from_utf8(value.as_bytes()).ok().filter(|_| values.next().is_none());
@@ -68,7 +65,7 @@ impl<'r> HttpCredential<'r> {
 }
 
 /// The value of a cookie, unless it is empty. Other cookies may have any bytes.
-pub(crate) fn cookie<'h>(headers: &'h HeaderMap, name: &str) -> Option<&'h str> {
+pub fn cookie<'h>(headers: &'h HeaderMap, name: &str) -> Option<&'h str> {
     let mut pairs = headers.get_all(COOKIE).iter().flat_map(|value| value.as_bytes().split(|byte| *byte == b';'));
     let value = pairs.find_map(|pair| pair.trim_ascii().strip_prefix(name.as_bytes())?.strip_prefix(b"="))?;
     std::str::from_utf8(value).ok().filter(|value| !value.is_empty())

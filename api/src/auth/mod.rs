@@ -9,9 +9,9 @@
 //! | [`metered`] | bodies that count in quotas |
 //! | [`audit`] | events for the audit topic |
 
-pub(crate) mod audit;
+pub mod audit;
 pub(crate) mod authenticate;
-pub(crate) mod credential;
+pub mod credential;
 pub(crate) mod metered;
 pub(crate) mod revocation;
-pub(crate) mod rules;
+pub mod rules;

@@ -16,7 +16,7 @@ use crate::operation_list::{Endpoint, endpoints};
 
 /// What a request needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Need {
+pub enum Need {
     /// No credential.
     Public,
     /// The handler decides whether it needs a credential.
@@ -122,7 +122,7 @@ const PUBLIC_PAGES: [&str; 10] = [
 
 impl Need {
     /// What the operation with this id needs, and the kind of its audit events.
-    pub(crate) fn of(operation_id: &str) -> Option<(Self, Option<AuditKind>)> {
+    pub fn of(operation_id: &str) -> Option<(Self, Option<AuditKind>)> {
         RULES
             .iter()
             .find(|(.., ids)| ids.split(' ').any(|id| id == operation_id))
@@ -130,7 +130,7 @@ impl Need {
     }
 
     /// Its text in the OpenAPI document.
-    pub(crate) fn text(self) -> String {
+    pub fn text(self) -> String {
         match self {
             Self::Public => "public".to_owned(),
             Self::Optional => "optional".to_owned(),
@@ -229,11 +229,12 @@ mod tests {
     use utoipa::openapi::path::{HttpMethod, OperationBuilder};
 
     use super::*;
+    use crate::operation_list::committed_document;
 
     /// Each operation has exactly one rule, and each rule has its operation.
     #[test]
     fn rules_and_operations_agree() {
-        let document = crate::openapi::document();
+        let document = committed_document();
         let mut operations: Vec<_> =
             endpoints(&document).into_iter().map(|it| it.operation.operation_id.clone().unwrap()).collect();
         let mut ruled: Vec<_> = RULES.iter().flat_map(|(.., ids)| ids.split(' ')).collect();

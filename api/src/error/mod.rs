@@ -50,7 +50,7 @@ impl ApiError {
 
     /// An internal fault. The client gets the general description of `code`; the log gets `inner` with the request's
     /// id.
-    pub(crate) fn fault(code: ErrorCode, inner: impl Display) -> Self {
+    pub fn fault(code: ErrorCode, inner: impl Display) -> Self {
         Self::new(code, code.description()).logging(inner)
     }
 

@@ -74,7 +74,7 @@ macro_rules! with_filter_fields {
 
         impl $name {
             /// Takes the conditions of the filter out of the request.
-            $visibility fn take_filter(&mut self) -> $crate::filter::FilterFields {
+            pub(crate) fn take_filter(&mut self) -> $crate::filter::FilterFields {
                 $crate::filter::FilterFields {
                     key: self.key.take(),
                     key_prefix: self.key_prefix.take(),

@@ -25,7 +25,7 @@ mod job;
 pub(crate) mod member;
 mod part;
 pub(crate) mod reader;
-pub(crate) mod schemas;
+pub mod schemas;
 mod snapshot;
 pub(crate) mod start;
 pub(crate) mod uncommitted;

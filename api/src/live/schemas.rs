@@ -12,7 +12,7 @@ use crate::schemas::problem::Problem;
 /// The answer to `hello`.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "ready")]
-pub(crate) struct ReadyFrame {
+pub struct ReadyFrame {
     /// The `id` of the request.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -45,7 +45,7 @@ pub(crate) struct LiveLimits {
 /// A request has succeeded. It is also the first frame of a stream over HTTP.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "ok")]
-pub(crate) struct OkFrame {
+pub struct OkFrame {
     /// The `id` of the request.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -63,7 +63,7 @@ pub(crate) struct OkFrame {
 /// Records of one partition. With a filter, a frame without records reports progress.
 #[derive(Debug, ToSchema)]
 #[expect(dead_code, reason = "written by hand; the struct is its schema")]
-pub(crate) struct RecordsFrame {
+pub struct RecordsFrame {
     /// The subscription. Only on a socket.
     #[schema(nullable = false)]
     sub: Option<u32>,
@@ -110,7 +110,7 @@ pub(crate) struct LiveCreditLeft {
 /// The subscription has sent all records that existed at its start, or at its last `seek` or `assign`.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "caught_up")]
-pub(crate) struct CaughtUpFrame {
+pub struct CaughtUpFrame {
     /// The subscription. Only on a socket.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -123,7 +123,7 @@ pub(crate) struct CaughtUpFrame {
 /// `at=state`.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "gap")]
-pub(crate) struct GapFrame {
+pub struct GapFrame {
     /// The subscription. Only on a socket.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -150,7 +150,7 @@ pub(crate) struct GapFrame {
 /// The next record is larger than any credit that the subscription has had. It waits for more.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "credit_needed")]
-pub(crate) struct CreditNeededFrame {
+pub struct CreditNeededFrame {
     /// The subscription.
     pub(crate) sub: u32,
     /// The credit that the record needs.
@@ -162,7 +162,7 @@ pub(crate) struct CreditNeededFrame {
 /// frames. Only then other members get the revoked partitions.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "assign")]
-pub(crate) struct AssignFrame {
+pub struct AssignFrame {
     /// The subscription.
     pub(crate) sub: u32,
     /// The member's epoch.
@@ -182,7 +182,7 @@ pub(crate) struct AssignFrame {
 /// Offsets are committed. Several `ack` frames without an `id` can share one answer.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "acked")]
-pub(crate) struct AckedFrame {
+pub struct AckedFrame {
     /// The `id` of the request.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -196,7 +196,7 @@ pub(crate) struct AckedFrame {
 /// All records of a `produce` are written.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "produced")]
-pub(crate) struct ProducedFrame {
+pub struct ProducedFrame {
     /// The `id` of the request.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     pub(crate) id: u64,
@@ -220,7 +220,7 @@ pub(crate) struct ProducedFrame {
 /// A request has failed, or a subscription has ended. Without `id` and `sub`, a close can follow.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "error")]
-pub(crate) struct ErrorFrame {
+pub struct ErrorFrame {
     /// The `id` of the request.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -236,7 +236,7 @@ pub(crate) struct ErrorFrame {
 /// A sign of life. Pages cannot see the pings of the WebSocket protocol.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "ping")]
-pub(crate) struct PingFrame {
+pub struct PingFrame {
     /// The node's time, in ms since 1970-01-01 UTC.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     pub(crate) t: i64,
@@ -245,7 +245,7 @@ pub(crate) struct PingFrame {
 /// The answer to a client's `ping`.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "pong")]
-pub(crate) struct PongFrame {
+pub struct PongFrame {
     /// The `t` of the ping.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -255,7 +255,7 @@ pub(crate) struct PongFrame {
 /// The node is stopping. The client connects again and continues with its cursors.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "reconnect")]
-pub(crate) struct ReconnectFrame {
+pub struct ReconnectFrame {
     /// The time to wait before that, in ms.
     pub(crate) after_ms: u32,
     /// `draining`.
@@ -266,7 +266,7 @@ pub(crate) struct ReconnectFrame {
 /// The socket's credential expires soon. The client sends `auth`; otherwise the socket closes with 4401.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "token_expiring")]
-pub(crate) struct TokenExpiringFrame {
+pub struct TokenExpiringFrame {
     /// The time that is left, in ms: a minute, or half of the time that the credential had.
     pub(crate) in_ms: u32,
 }

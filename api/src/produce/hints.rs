@@ -335,7 +335,7 @@ mod tests {
     /// Each row is found for its request, and every request that a hint recommends has a route.
     #[test]
     fn hints_recommend_existing_routes() {
-        let document = serde_json::to_value(crate::openapi::document()).unwrap();
+        let document = serde_json::to_value(crate::operation_list::committed_document()).unwrap();
         let paths = document["paths"].as_object().unwrap();
         let exists = |method: &str, path: &str| {
             paths

@@ -112,7 +112,7 @@ fn host_of(url: &Url) -> &str {
 }
 
 /// The scheme, the host and the port of a URL.
-pub(crate) fn origin_of(url: &str) -> String {
+pub fn origin_of(url: &str) -> String {
     Url::parse(url).map(|url| url.origin().ascii_serialization()).unwrap_or_default()
 }
 

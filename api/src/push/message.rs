@@ -21,7 +21,7 @@ const TIMESTAMP: HeaderName = HeaderName::from_static("webhook-timestamp");
 const SIGNATURE: HeaderName = HeaderName::from_static("webhook-signature");
 
 /// A key as the libraries of Standard Webhooks take it. That of JavaScript needs the padding.
-pub(crate) fn secret_text(key: &SigningKey) -> String {
+pub fn secret_text(key: &SigningKey) -> String {
     format!("whsec_{}", STANDARD.encode(key.bytes))
 }
 

@@ -23,10 +23,10 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use self::address::Denied;
-pub(crate) use self::endpoint::origin_of;
+pub use self::endpoint::origin_of;
 use self::endpoint::{Endpoint, Guard};
 use self::message::Message;
-pub(crate) use self::message::secret_text;
+pub use self::message::secret_text;
 use self::pusher::Pusher;
 use crate::error::ApiError;
 use crate::state::ApiState;
@@ -57,7 +57,7 @@ pub fn run_pushes(state: ApiState, node: Gateway, stop: CancellationToken) -> Bo
 ///
 /// # Errors
 /// 422 `validation-failed`.
-pub(crate) async fn check_url(state: &ApiState, url: &str) -> Result<(), ApiError> {
+pub async fn check_url(state: &ApiState, url: &str) -> Result<(), ApiError> {
     let guard = Guard::new(state, state.node()?, url).map_err(|detail| refused("invalid-url", &detail))?;
     match timeout(LOOKUP_WAIT, guard.addresses()).await {
         Ok(Err(error)) if error.is::<Denied>() => Err(refused("address-denied", &error.to_string())),
@@ -69,7 +69,7 @@ pub(crate) async fn check_url(state: &ApiState, url: &str) -> Result<(), ApiErro
 ///
 /// # Errors
 /// 422 `validation-failed` if the queue has none, or may not push to it.
-pub(crate) async fn send_test(state: &ApiState, queue: &QueueDefinition) -> Result<PushAttempt, ApiError> {
+pub async fn send_test(state: &ApiState, queue: &QueueDefinition) -> Result<PushAttempt, ApiError> {
     let push =
         queue.settings.push.as_ref().ok_or_else(|| ApiError::invalid("", "no-push", "the queue does not push"))?;
     let node = state.node()?;

@@ -38,7 +38,7 @@ impl<'j> DeliveryFields<'j> {
 }
 
 /// The fields that follow those of a record.
-pub(crate) trait MoreFields {
+pub trait MoreFields {
     /// Writes them with a comma before them, and closes the object.
     fn put(&self, out: &mut Vec<u8>);
 }
@@ -63,7 +63,7 @@ impl MoreFields for DeliveryFields<'_> {
 
 /// Writes a JSON text with a list of records in it.
 #[derive(Debug)]
-pub(crate) struct JobWriter {
+pub struct JobWriter {
     out: Vec<u8>,
     writer: RecordWriter,
     /// Where the list begins.
@@ -75,7 +75,7 @@ impl JobWriter {
     ///
     /// # Errors
     /// [`Error::Overloaded`].
-    pub(crate) fn new<'r>(
+    pub fn new<'r>(
         head: &[u8],
         records: impl Iterator<Item = &'r QueueRecord>,
         format: ValueFormat,
@@ -94,7 +94,7 @@ impl JobWriter {
     ///
     /// # Errors
     /// [`Error::Overloaded`].
-    pub(crate) fn push(&mut self, record: &QueueRecord, more: &impl MoreFields) -> Result<(), Error> {
+    pub fn push(&mut self, record: &QueueRecord, more: &impl MoreFields) -> Result<(), Error> {
         self.begin(record);
         self.writer.write(&mut self.out, &record.record.get())?;
         self.add_fields(more);
@@ -114,7 +114,7 @@ impl JobWriter {
     }
 
     /// Ends the list, and adds `tail`.
-    pub(crate) fn finish(mut self, tail: &[u8]) -> (Vec<u8>, Permit) {
+    pub fn finish(mut self, tail: &[u8]) -> (Vec<u8>, Permit) {
         self.out.push(b']');
         self.out.extend_from_slice(tail);
         (self.out, self.writer.into_permit())

@@ -13,7 +13,7 @@ use super::json_text::{put_base64, put_integer, put_string};
 /// The shape of the values in a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum ValueShape {
+pub enum ValueShape {
     /// The shape in which each value was produced. For values of Kafka's clients, the topic's `value.encoding`.
     #[default]
     Auto,
@@ -27,10 +27,10 @@ pub(crate) enum ValueShape {
 
 /// How values are written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) struct ValueFormat {
-    pub(crate) shape: ValueShape,
+pub struct ValueFormat {
+    pub shape: ValueShape,
     /// JSON values that are nested deeper are written as text.
-    pub(crate) json_depth: usize,
+    pub json_depth: usize,
 }
 
 /// The fixed parts of a record's JSON take less than this, in bytes.

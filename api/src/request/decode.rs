@@ -16,7 +16,7 @@ const ZSTD_WINDOW_LOG_MAX: u32 = 23;
 
 /// A content coding. The order is the node's preference for responses, the best last.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum ContentCoding {
+pub enum ContentCoding {
     /// The zlib format: HTTP's `deflate` is not the bare deflate format.
     Deflate,
     Gzip,

@@ -96,7 +96,7 @@ impl<T: DeserializeOwned> FromRequest<ApiState> for Json<T> {
 
 /// A body that may be left out. The request then needs no content type.
 #[derive(Debug)]
-pub(crate) struct OptionalJson<T>(pub(crate) Json<T>);
+pub struct OptionalJson<T>(pub Json<T>);
 
 impl<T: DeserializeOwned + Default> FromRequest<ApiState> for OptionalJson<T> {
     type Rejection = ApiError;
@@ -113,7 +113,7 @@ impl<T: DeserializeOwned + Default> FromRequest<ApiState> for OptionalJson<T> {
 
 /// A body that stays out of its request's audit event, because it is large or has secrets.
 #[derive(Debug)]
-pub(crate) struct Unaudited<T>(pub(crate) Json<T>);
+pub struct Unaudited<T>(pub Json<T>);
 
 impl<T: DeserializeOwned> FromRequest<ApiState> for Unaudited<T> {
     type Rejection = ApiError;

@@ -88,7 +88,7 @@ pub(crate) fn accepted_coding(headers: &HeaderMap) -> Option<ContentCoding> {
 }
 
 /// Whether `Accept-Encoding` allows `coding`.
-pub(crate) fn accepts_coding(headers: &HeaderMap, coding: ContentCoding) -> bool {
+pub fn accepts_coding(headers: &HeaderMap, coding: ContentCoding) -> bool {
     accepted_codings(headers).any(|(_, accepted)| accepted == coding)
 }
 

@@ -93,10 +93,10 @@ pub struct GroupMemberPath {
 /// `{queue}` of the path.
 #[derive(Debug, Clone, IntoParams)]
 #[into_params(parameter_in = Path)]
-pub(crate) struct QueuePath {
+pub struct QueuePath {
     /// The queue's name. ACLs treat it as that of a group.
     #[param(value_type = String, min_length = 1, max_length = 255, example = "mail")]
-    pub(crate) queue: GroupId,
+    pub queue: GroupId,
 }
 
 impl<S: Send + Sync> FromRequestParts<S> for QueuePath {
@@ -201,10 +201,10 @@ impl<S: Send + Sync> FromRequestParts<S> for TokenPath {
 /// `{transaction_id}` of the path.
 #[derive(Debug, IntoParams)]
 #[into_params(parameter_in = Path)]
-pub(crate) struct TransactionPath {
+pub struct TransactionPath {
     /// The transaction's id.
     #[param(value_type = String, example = "10c7f3a95e21b04d0007019aa4f05c3a")]
-    pub(crate) transaction_id: TransactionId,
+    pub transaction_id: TransactionId,
 }
 
 impl<S: Send + Sync> FromRequestParts<S> for TransactionPath {
@@ -396,7 +396,7 @@ pub(crate) fn number<N: FromStr>(text: &str) -> Option<N> {
 }
 
 /// The topic in a path, after a check that it has the partition in the path.
-pub(crate) fn partition_of(gateway: &Gateway, topic: &str, partition: PartitionIndex) -> Result<Arc<Topic>, ApiError> {
+pub fn partition_of(gateway: &Gateway, topic: &str, partition: PartitionIndex) -> Result<Arc<Topic>, ApiError> {
     let topic = gateway.topic(topic)?;
     require_partition(&topic, partition)?;
     Ok(topic)
@@ -413,7 +413,7 @@ pub(crate) fn require_partition(topic: &Topic, partition: PartitionIndex) -> Res
 }
 
 /// Whether this is a valid name for a producer.
-pub(crate) fn is_producer_name(name: &[u8]) -> bool {
+pub fn is_producer_name(name: &[u8]) -> bool {
     (1..=PRODUCER_NAME_BYTES_MAX).contains(&name.len()) && name.iter().all(u8::is_ascii_graphic)
 }
 

@@ -16,7 +16,7 @@ use crate::error::ApiError;
 
 /// The query of a path without parameters: each parameter is unknown.
 #[derive(Debug, serde::Deserialize)]
-pub(crate) struct NoParameters {}
+pub struct NoParameters {}
 
 /// The query as a `T`: a struct of numbers, booleans, strings, lists of strings, enums without data, and options of
 /// these. Unknown parameters are refused without `deny_unknown_fields`.
@@ -35,7 +35,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Query<T> {
 ///
 /// # Errors
 /// 422 `validation-failed`.
-pub(crate) fn require_range<N: Copy + PartialOrd + fmt::Display>(
+pub fn require_range<N: Copy + PartialOrd + fmt::Display>(
     parameter: &'static str,
     number: N,
     min: N,

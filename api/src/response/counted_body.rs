@@ -30,7 +30,7 @@ pub(crate) fn counted(bytes: impl AsRef<[u8]> + Send + 'static, permit: Arc<Perm
 }
 
 /// A response with status 200 whose body keeps `permit` until it is sent.
-pub(crate) fn response(headers: HeaderMap, bytes: impl AsRef<[u8]> + Send + 'static, permit: Permit) -> Response {
+pub fn response(headers: HeaderMap, bytes: impl AsRef<[u8]> + Send + 'static, permit: Permit) -> Response {
     let permit = Arc::new(permit);
     let mut response = Response::new(Body::from(counted(bytes, Arc::clone(&permit))));
     *response.headers_mut() = headers;

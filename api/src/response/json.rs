@@ -11,7 +11,7 @@ use crate::error::ApiError;
 
 /// A response with status 200 and this value as JSON.
 #[derive(Debug)]
-pub(crate) struct JsonBody<T>(pub(crate) T);
+pub struct JsonBody<T>(pub T);
 
 impl<T: Serialize> IntoResponse for JsonBody<T> {
     fn into_response(self) -> Response {

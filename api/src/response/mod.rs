@@ -1,8 +1,8 @@
 //! Writing responses: JSON, bytes that count as memory in use until they are sent, and stored batches.
 
-pub(crate) mod counted_body;
+pub mod counted_body;
 pub(crate) mod event_stream;
-pub(crate) mod json;
+pub mod json;
 pub(crate) mod page;
 pub(crate) mod polled_batches;
 pub(crate) mod stored_batches;

@@ -99,7 +99,7 @@ mod tests {
     fn operation(method: &str, uri: &str) -> Option<String> {
         let template =
             Produce::of(&Request::builder().method(method).uri(uri).body(Body::empty()).unwrap())?.template();
-        let document = crate::openapi::routes().into_openapi();
+        let document = crate::routes::router().into_openapi();
         document.paths.paths[template].post.as_ref().unwrap().operation_id.clone()
     }
 

@@ -289,7 +289,7 @@ impl From<&MemberPosition> for PartitionPosition {
 /// A partition of a topic.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"topic": "orders", "partition": 3}))]
-pub(crate) struct PartitionName {
+pub struct PartitionName {
     /// The topic.
     topic: String,
     /// The partition.

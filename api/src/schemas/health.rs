@@ -7,7 +7,7 @@ use utoipa::{IntoParams, ToSchema};
 /// The health of the cluster or of a topic.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"status": "healthy", "faults": [], "fault_count": 0}))]
-pub(crate) struct Health {
+pub struct Health {
     /// `healthy` if there are no faults, otherwise `degraded`.
     #[schema(value_type = String)]
     status: &'static str,

@@ -1,9 +1,9 @@
 //! The JSON types that several routes, or routes and frames, share.
 
 pub(crate) mod commits;
-pub(crate) mod groups;
-pub(crate) mod health;
+pub mod groups;
+pub mod health;
 pub(crate) mod offsets;
-pub(crate) mod problem;
+pub mod problem;
 pub(crate) mod transactions;
-pub(crate) mod work;
+pub mod work;

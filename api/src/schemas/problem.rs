@@ -14,7 +14,7 @@ use super::offsets::{KafkaRestOffset, LastOffset};
     "request_id": "019aa4f0-5c3a-7d2e-9b1f-0a4c6e8d2b10", "retryable": false, "side_effects": "none", "topic": "flights"
 }))]
 #[expect(dead_code, reason = "written by hand; the struct is its schema")]
-pub(crate) struct Problem {
+pub struct Problem {
     /// The code as a URI.
     #[schema(rename = "type")]
     kind: String,
@@ -203,7 +203,7 @@ pub(crate) struct Problem {
 #[derive(Debug, ToSchema)]
 #[schema(example = json!({"pointer": "/partitions", "code": "out-of-range", "detail": "a topic has 1 to 10000 partitions"}))]
 #[expect(dead_code, reason = "written by hand; the struct is its schema")]
-pub(crate) struct ProblemItem {
+pub struct ProblemItem {
     /// JSON pointer to the value in the request.
     #[schema(nullable = false)]
     pointer: Option<String>,

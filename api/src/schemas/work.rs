@@ -55,7 +55,7 @@ macro_rules! with_receive_fields {
 
         impl $name {
             /// Takes the fields of the receive out of the request.
-            $visibility fn take_receive(&mut self) -> $crate::schemas::work::ReceiveFields {
+            pub(crate) fn take_receive(&mut self) -> $crate::schemas::work::ReceiveFields {
                 let Self { max_records, max_bytes, max_wait_ms, lease_ms, per_key, encoding, .. } = *self;
                 let worker = self.worker.take();
                 let ack = self.ack.take().unwrap_or_default();
@@ -251,7 +251,7 @@ impl Echo {
     "id": "5c1e0b7a9d3f2e41-3-1042", "receipt": "AQAFAGJp3JbXq1xk", "delivery": 1
 }))]
 #[expect(dead_code, reason = "written by hand; the struct is its schema")]
-pub(crate) struct QueuedRecord {
+pub struct QueuedRecord {
     /// The record's topic.
     topic: String,
     /// The record's partition.

@@ -13,11 +13,11 @@
 mod access;
 mod produce;
 mod protocol;
-pub(crate) mod requests;
+pub mod requests;
 mod subscribe;
 pub(crate) mod task;
 mod transact;
-pub(crate) mod transaction_frames;
+pub mod transaction_frames;
 mod turns;
 pub(crate) mod wire;
-pub(crate) mod work;
+pub mod work;

@@ -130,7 +130,7 @@ impl Request {
 
 /// The first frame, within 5 seconds. The answer is `ready`; other frames can follow without waiting for it.
 #[derive(Debug, Deserialize, ToSchema)]
-pub(crate) struct HelloFrame {
+pub struct HelloFrame {
     #[serde(default, rename = "op")]
     #[schema(ignore, value_type = String)]
     _op: IgnoredAny,
@@ -158,7 +158,7 @@ pub(crate) struct HelloFrame {
 /// Replaces the socket's credential by another one of the same principal. The answer is `ok`. After an error the old
 /// one stays.
 #[derive(Debug, Deserialize, ToSchema)]
-pub(crate) struct AuthFrame {
+pub struct AuthFrame {
     #[serde(default, rename = "op")]
     #[schema(ignore, value_type = String)]
     _op: IgnoredAny,
@@ -184,7 +184,7 @@ with_filter_fields! {
     schema;
     /// Follows a topic. The answer is `ok` with the first cursor.
     #[derive(Debug, Deserialize, ToSchema)]
-    pub(crate) struct SubscribeFrame {
+    pub struct SubscribeFrame {
         #[serde(default, rename = "op")]
         #[schema(ignore, value_type = String)]
         _op: IgnoredAny,
@@ -216,7 +216,7 @@ with_filter_fields! {
     schema;
     /// Joins a consumer group, and follows the partitions of the member. The answer is `ok`, then `assign`.
     #[derive(Debug, Deserialize, ToSchema)]
-    pub(crate) struct JoinFrame {
+    pub struct JoinFrame {
         #[serde(default, rename = "op")]
         #[schema(ignore, value_type = String)]
         _op: IgnoredAny,
@@ -277,7 +277,7 @@ with_filter_fields! {
 
 /// Adds to the credit of a subscription. It has no answer.
 #[derive(Debug, Deserialize, ToSchema)]
-pub(crate) struct CreditFrame {
+pub struct CreditFrame {
     #[serde(default, rename = "op")]
     #[schema(ignore, value_type = String)]
     _op: IgnoredAny,
@@ -293,7 +293,7 @@ pub(crate) struct CreditFrame {
 
 /// Commits the offsets of a member up to a cursor. The answer is `acked`.
 #[derive(Debug, Deserialize, ToSchema)]
-pub(crate) struct AckFrame {
+pub struct AckFrame {
     #[serde(default, rename = "op")]
     #[schema(ignore, value_type = String)]
     _op: IgnoredAny,
@@ -309,7 +309,7 @@ pub(crate) struct AckFrame {
 /// Pauses, resumes or ends a subscription. With `unsubscribe`, a member leaves its group. With an `id`, the answer is
 /// `ok`.
 #[derive(Debug, Deserialize, ToSchema)]
-pub(crate) struct ControlFrame {
+pub struct ControlFrame {
     #[serde(default, rename = "op")]
     #[schema(ignore, value_type = String)]
     _op: IgnoredAny,
@@ -322,7 +322,7 @@ pub(crate) struct ControlFrame {
 
 /// Moves a subscription to a topic. Frames after the answer `ok` come from the new position.
 #[derive(Debug, Deserialize, ToSchema)]
-pub(crate) struct SeekFrame {
+pub struct SeekFrame {
     #[serde(default, rename = "op")]
     #[schema(ignore, value_type = String)]
     _op: IgnoredAny,
@@ -337,7 +337,7 @@ pub(crate) struct SeekFrame {
 /// Writes records, as `produceRecords` does. The answer is `produced`. Each partition writes the frames of a socket in
 /// order.
 #[derive(Debug, Deserialize, ToSchema)]
-pub(crate) struct ProduceFrame {
+pub struct ProduceFrame {
     #[serde(default, rename = "op")]
     #[schema(ignore, value_type = String)]
     _op: IgnoredAny,
@@ -382,7 +382,7 @@ pub(crate) struct LiveProducer {
 
 /// A `ping`, which the node answers with `pong`, or the optional answer to a `ping` of the node.
 #[derive(Debug, Deserialize, ToSchema)]
-pub(crate) struct ClientPingFrame {
+pub struct ClientPingFrame {
     #[serde(default, rename = "op")]
     #[schema(ignore, value_type = String)]
     _op: IgnoredAny,

@@ -44,7 +44,7 @@ pub(super) enum TransactionAnswer {
 /// As `executeTransaction`. The answer is `committed`. A socket carries out the frames of transactions one after the
 /// other.
 #[derive(Debug, Deserialize, ToSchema)]
-pub(crate) struct ExecuteFrame {
+pub struct ExecuteFrame {
     #[serde(default, rename = "op")]
     #[schema(ignore, value_type = String)]
     _op: IgnoredAny,
@@ -74,7 +74,7 @@ pub(crate) struct ExecuteFrame {
 
 /// As `beginTransaction`. The answer is `begun`. If the socket ends, the transaction is aborted.
 #[derive(Debug, Deserialize, ToSchema)]
-pub(crate) struct BeginFrame {
+pub struct BeginFrame {
     #[serde(default, rename = "op")]
     #[schema(ignore, value_type = String)]
     _op: IgnoredAny,
@@ -94,7 +94,7 @@ pub(crate) struct BeginFrame {
 
 /// As `writeTransactionStep`. The answer is `stepped`.
 #[derive(Debug, Deserialize, ToSchema)]
-pub(crate) struct StepFrame {
+pub struct StepFrame {
     #[serde(default, rename = "op")]
     #[schema(ignore, value_type = String)]
     _op: IgnoredAny,
@@ -116,7 +116,7 @@ pub(crate) struct StepFrame {
 
 /// As `commitTransaction`. The answer is `committed`.
 #[derive(Debug, Deserialize, ToSchema)]
-pub(crate) struct CommitFrame {
+pub struct CommitFrame {
     #[serde(default, rename = "op")]
     #[schema(ignore, value_type = String)]
     _op: IgnoredAny,
@@ -131,7 +131,7 @@ pub(crate) struct CommitFrame {
 
 /// As `abortTransaction`. The answer is `aborted`.
 #[derive(Debug, Deserialize, ToSchema)]
-pub(crate) struct AbortFrame {
+pub struct AbortFrame {
     #[serde(default, rename = "op")]
     #[schema(ignore, value_type = String)]
     _op: IgnoredAny,
@@ -145,7 +145,7 @@ pub(crate) struct AbortFrame {
 /// A transaction is open.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "begun")]
-pub(crate) struct BegunFrame {
+pub struct BegunFrame {
     /// The `id` of the request.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     pub(super) id: u64,
@@ -159,7 +159,7 @@ pub(crate) struct BegunFrame {
 /// A step is written.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "stepped")]
-pub(crate) struct SteppedFrame {
+pub struct SteppedFrame {
     /// The `id` of the request.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     pub(super) id: u64,
@@ -175,7 +175,7 @@ pub(crate) struct SteppedFrame {
 /// A transaction is committed.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "committed")]
-pub(crate) struct CommittedFrame {
+pub struct CommittedFrame {
     /// The `id` of the request.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     pub(super) id: u64,
@@ -203,7 +203,7 @@ pub(crate) struct CommittedFrame {
 /// A transaction is aborted.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "aborted")]
-pub(crate) struct AbortedFrame {
+pub struct AbortedFrame {
     /// The `id` of the request.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     pub(super) id: u64,

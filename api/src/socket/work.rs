@@ -27,7 +27,7 @@ const RESULT_BYTES: usize = 192;
 with_receive_fields! {
     /// Leases records of a queue, as `receiveRecords`. The answer is `jobs`.
     #[derive(Debug, Deserialize, ToSchema)]
-    pub(crate) struct ReceiveFrame {
+    pub struct ReceiveFrame {
         #[serde(default, rename = "op")]
         #[schema(ignore, value_type = String)]
         _op: IgnoredAny,
@@ -46,7 +46,7 @@ with_verdict_fields! {
     /// Takes verdicts, as `settleRecords`. The answer is `settled`. A frame has one verdict for each 192 bytes of
     /// `max_message_bytes`: by default 169.
     #[derive(Debug, Deserialize, ToSchema)]
-    pub(crate) struct SettleFrame {
+    pub struct SettleFrame {
         #[serde(default, rename = "op")]
         #[schema(ignore, value_type = String)]
         _op: IgnoredAny,
@@ -60,7 +60,7 @@ with_verdict_fields! {
 
 /// The answer to `receive`, or a part of it. A record that fits into no message comes as `omitted`.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct JobsFrame {
+pub struct JobsFrame {
     /// The records; none if none was ready in time.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<QueuedRecord>, required = true)]
@@ -79,7 +79,7 @@ pub(crate) struct JobsFrame {
 /// The answer to `settle`.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "settled")]
-pub(crate) struct SettledFrame {
+pub struct SettledFrame {
     /// The `id` of the request.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     id: u64,

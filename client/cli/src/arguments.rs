@@ -10,13 +10,13 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::ArgValueCompleter;
 use tidegate_client::Secret;
+use tidegate_transfer::syntax::time::parse_positive_duration;
+use tidegate_transfer::terminal::output::{Format, Output};
 
 use crate::invocation::access::Access;
 use crate::invocation::contexts_file;
 use crate::invocation::{GivenAccess, Invocation, Named, ServerChoice};
 use crate::security::{acl, login, producer, quota, token, user};
-use crate::syntax::time::parse_positive_duration;
-use crate::terminal::output::{Format, Output};
 use crate::{backup, bench, cluster, completion, consume, context, find, group, manual, node, produce, tail, topic};
 
 /// The end of the program's help page and of its manual page.

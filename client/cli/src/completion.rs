@@ -9,9 +9,8 @@ use std::path::PathBuf;
 
 use clap_complete::CompletionCandidate;
 use clap_complete::env::{CompleteEnv, Elvish, EnvCompleter, Fish, Powershell, Zsh};
-
-use crate::failure::Failure;
-use crate::terminal::output::Output;
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::terminal::output::Output;
 
 /// A shell that wants completions sets this variable to its name.
 const VARIABLE: &str = "TIDEGATE_COMPLETE";

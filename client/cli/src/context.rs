@@ -3,12 +3,12 @@
 use clap_complete::ArgValueCompleter;
 use serde_json::{Value, json};
 use tidegate_client::Client;
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::terminal::output::{Output, styled_table};
 
-use crate::failure::Failure;
 use crate::invocation::Invocation;
 use crate::invocation::access::Access;
 use crate::invocation::contexts_file::{self, Contexts, Destination};
-use crate::terminal::output::{Output, styled_table};
 
 /// The subcommands of `context`.
 #[derive(Debug, clap::Subcommand)]

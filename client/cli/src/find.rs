@@ -7,21 +7,21 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use clap_complete::ArgValueCompleter;
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::record::parse_some_records;
+use tidegate_transfer::record::position::PositionArgument;
+use tidegate_transfer::record::read::{Event, ReadOptions, Reader, known, spans};
+use tidegate_transfer::record::show::{Show, record_format};
+use tidegate_transfer::record::span::Range;
+use tidegate_transfer::record::template::Template;
+use tidegate_transfer::syntax::time::took;
+use tidegate_transfer::terminal::numbers::{count, records};
 use tidegate_types::partitioner::partition_for_key;
 use tidegate_types::time::{Clock, SystemClock};
 
 use crate::consume::finish;
-use crate::failure::Failure;
 use crate::invocation::Invocation;
-use crate::record::parse_some_records;
-use crate::record::position::PositionArgument;
-use crate::record::read::{Event, ReadOptions, Reader, known, spans};
-use crate::record::show::{Show, record_format};
-use crate::record::span::Range;
-use crate::record::template::Template;
-use crate::syntax::time::took;
 use crate::syntax::topic_name;
-use crate::terminal::numbers::{count, records};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -109,7 +109,7 @@ async fn find(arguments: &Arguments, key: Bytes, invocation: &Invocation, show: 
     let mut latest = BTreeMap::new();
     let mut elsewhere = 0_u64;
     let limit = arguments.limit.unwrap_or(u64::MAX);
-    'scan: while let Some(event) = reader.next().await? {
+    'scan: while let Some(event) = reader.next_event().await? {
         let Event::Page(page) = event else { continue };
         scanned += page.scanned;
         for record in page.records {

@@ -2,6 +2,9 @@
 //!
 //! The binary adds commands of its own, which need a node's code or files ([`run`]).
 //!
+//! `make run` compiles this crate without optimisation, so code that runs for each record belongs in
+//! [`tidegate_transfer`].
+//!
 //! | exit code | meaning |
 //! |---|---|
 //! | 0 | the command succeeded |
@@ -23,7 +26,6 @@ mod cluster;
 pub mod completion;
 mod consume;
 mod context;
-mod failure;
 mod find;
 mod group;
 mod invocation;
@@ -35,12 +37,9 @@ mod produce;
 mod queue;
 mod ready;
 mod rebalance;
-pub mod record;
 mod security;
-pub mod signals;
 pub mod syntax;
 mod tail;
-pub mod terminal;
 mod topic;
 mod transaction;
 
@@ -50,14 +49,14 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 use clap::error::{ContextKind, ContextValue};
+use tidegate_transfer::terminal::output::{Format, Output};
 
 pub use arguments::program;
 pub use cluster::{problems_of, status_text};
-pub use failure::{Failure, is_foreign};
 pub use invocation::{Invocation, Server};
+pub use tidegate_transfer::failure::{Failure, is_foreign};
 
 use arguments::{Command, parse, requested_format};
-use terminal::output::{Format, Output};
 
 /// Runs the command that `arguments` name; the first argument is the program's name. `local` runs the commands that the
 /// binary adds.

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use clap::Command;
 use clap_mangen::Man;
 
-use crate::failure::Failure;
-use crate::terminal::output::Output;
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::terminal::output::Output;
 use tidegate_types::suggest::nearest;
 
 /// Environment variables without an argument, and their effects.

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use tidegate_client::{Client, NodeDescription};
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::terminal::output::Output;
 
-use crate::failure::Failure;
 use crate::invocation::Invocation;
 use crate::node_table::nodes_table;
 use crate::rebalance::{self, LeavingArguments, RebalanceArguments};
-use crate::terminal::output::Output;
 
 /// The time between two looks at a node that is being drained.
 const WAIT_INTERVAL: Duration = Duration::from_millis(200);

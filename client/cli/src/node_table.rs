@@ -1,8 +1,7 @@
 //! The table of nodes.
 
 use tidegate_client::NodeDescription;
-
-use crate::terminal::output::{CellColor, Field, Look, styled_table};
+use tidegate_transfer::terminal::output::{CellColor, Field, Look, styled_table};
 
 /// One row for each node.
 pub(crate) fn nodes_table(look: Look, nodes: &[NodeDescription]) -> String {

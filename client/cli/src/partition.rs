@@ -6,14 +6,14 @@ use std::time::Duration;
 use clap_complete::ArgValueCompleter;
 use serde::Serialize;
 use tidegate_client::{Client, MoveGoal, MovePlan, PartitionDescription, PlannedMove, Reassignment};
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::terminal::output::{Field, Look, Output, styled_table};
+use tidegate_transfer::terminal::screen::visible;
 use tidegate_types::{ErrorCode, TopicName};
 
-use crate::failure::Failure;
 use crate::invocation::Invocation;
 use crate::syntax::size::parse_bytes;
 use crate::syntax::topic_name;
-use crate::terminal::output::{Field, Look, Output, styled_table};
-use crate::terminal::screen::visible;
 
 /// The time between two looks at a move.
 const WAIT_INTERVAL: Duration = Duration::from_millis(200);

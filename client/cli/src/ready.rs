@@ -1,8 +1,8 @@
 //! `ready`: returns a node's readiness as an exit code, for health checks.
 
 use serde_json::json;
+use tidegate_transfer::failure::Failure;
 
-use crate::failure::Failure;
 use crate::invocation::Invocation;
 
 /// Calls `/readyz`. Every failure has exit code 1, as container engines expect.

@@ -10,14 +10,14 @@ use serde::Serialize;
 use tidegate_client::{
     Client, ClusterDescription, Error, MoveGoal, MovePlan, NodeDescription, ProposedMove, Reassignment,
 };
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::terminal::numbers::things;
 use tidegate_types::ErrorCode;
 use tokio::time::{Instant, sleep};
 
-use crate::failure::Failure;
 use crate::invocation::Invocation;
 use crate::node_table::nodes_table;
 use crate::syntax::size::parse_bytes;
-use crate::terminal::numbers::things;
 
 /// The time between two steps.
 const STEP_PAUSE: Duration = Duration::from_millis(300);

@@ -5,18 +5,19 @@ use std::time::Duration;
 
 use clap_complete::ArgValueCompleter;
 use tidegate_client::{Client, Followed, Follower, Record};
+use tidegate_transfer::consume::copy;
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::record::position::PositionArgument;
+use tidegate_transfer::record::read::{Event, ReadOptions, Reader, known, spans};
+use tidegate_transfer::record::show::{Show, record_format};
+use tidegate_transfer::record::span::{Range, Span};
+use tidegate_transfer::record::template::Template;
+use tidegate_transfer::record::{parse_partition, parse_records};
+use tidegate_transfer::terminal::numbers::{count, gap};
 
-use crate::consume::{copy, finish};
-use crate::failure::Failure;
+use crate::consume::finish;
 use crate::invocation::Invocation;
-use crate::record::position::PositionArgument;
-use crate::record::read::{Event, ReadOptions, Reader, known, spans};
-use crate::record::show::{Show, record_format};
-use crate::record::span::{Range, Span};
-use crate::record::template::Template;
-use crate::record::{parse_partition, parse_records};
 use crate::syntax::topic_name;
-use crate::terminal::numbers::{count, gap};
 
 /// The largest `--lines`. For more records there is `consume --from -N`.
 const RECORDS_MAX: u64 = 100_000;
@@ -103,7 +104,7 @@ async fn tail(arguments: &Arguments, invocation: &Invocation, show: &mut Show<'_
             Err(error) => invocation.output.note(&format!("no WebSocket ({error}); polling instead")),
         }
         let options = ReadOptions { follow: true, limit: None, ..options };
-        copy(&mut Reader::open(&client, &topic.name, &spans, options).await?, invocation, show, None).await?;
+        copy(&mut Reader::open(&client, &topic.name, &spans, options).await?, &invocation.output, show, None).await?;
     }
     Ok(())
 }
@@ -154,7 +155,7 @@ async fn last(
     let mut reader = Reader::open(client, topic, spans, options).await?;
     let mut records = VecDeque::new();
     let mut partition = None;
-    while let Some(event) = reader.next().await? {
+    while let Some(event) = reader.next_event().await? {
         let Event::Page(page) = event else { continue };
         if partition.replace(page.partition).is_some_and(|before| before != page.partition) {
             last = merge(last, std::mem::take(&mut records), count);

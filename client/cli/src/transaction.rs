@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tidegate_client::{TransactionDescription, TransactionPartition};
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::syntax::time::{shown, took};
+use tidegate_transfer::terminal::output::{Field, Look, styled_table};
 use tidegate_types::TransactionId;
 
-use crate::failure::Failure;
 use crate::invocation::Invocation;
 use crate::security::words::{listed, safe};
-use crate::syntax::time::{shown, took};
-use crate::terminal::output::{Field, Look, styled_table};
 
 /// The subcommands of `transaction`.
 #[derive(Debug, clap::Subcommand)]

@@ -67,10 +67,7 @@ impl Broker {
             faults.set(FaultKind::MetadataDiffers, controller.why_metadata_differs());
 
             let is_alone = self.metadata().image.nodes.len() <= 1;
-            faults.set(
-                FaultKind::NoController,
-                (!is_alone && !controller.is_answered()).then(|| controller.why_unanswered()),
-            );
+            faults.set(FaultKind::NoController, controller.why_unanswered().filter(|_| !is_alone));
             let silent = controller.silent();
             faults.set(
                 FaultKind::NodeSilent,

@@ -25,7 +25,7 @@ use self::changes::Changes;
 use crate::admission::Admission;
 use crate::caller::{Caller, Context};
 use crate::config::BrokerConfig;
-use crate::controller::Controller;
+use crate::controller::ControllerHandle;
 use crate::coordinator::Coordinators;
 use crate::error::Error;
 use crate::forward::{AppendQueues, Leaders, Logs};
@@ -61,7 +61,7 @@ pub struct BrokerParts {
     /// The cluster's metadata.
     pub quorum: Arc<dyn MetadataQuorum>,
     /// The cluster's tasks on this node; `None` if the node accepts no peers.
-    pub controller: Option<Arc<Controller>>,
+    pub controller: Option<Arc<dyn ControllerHandle>>,
     /// The connection to the other nodes.
     pub peers: Arc<dyn Transport>,
     /// The wall clock and the monotonic clock.
@@ -78,7 +78,7 @@ pub struct Broker {
 struct Inner {
     config: BrokerConfig,
     quorum: Arc<dyn MetadataQuorum>,
-    controller: Option<Arc<Controller>>,
+    controller: Option<Arc<dyn ControllerHandle>>,
     clock: Arc<dyn Clock>,
     directory_id: uuid::Uuid,
     process: NodeProcess,
@@ -185,7 +185,7 @@ impl Broker {
     async fn open(self) -> Result<Self, Error> {
         self.register().await?;
         if let Some(controller) = &self.inner.controller {
-            controller.begin_stamps();
+            Arc::clone(controller).begin_stamps();
         }
         // Before any partition is opened, because topics inherit configs from the cluster.
         self.seed_cluster_config().await?;
@@ -299,7 +299,7 @@ impl Broker {
     }
 
     /// The cluster's tasks on this node; `None` if the node accepts no peers.
-    pub(crate) fn controller(&self) -> Option<&Arc<Controller>> {
+    pub(crate) fn controller(&self) -> Option<&Arc<dyn ControllerHandle>> {
         self.inner.controller.as_ref()
     }
 

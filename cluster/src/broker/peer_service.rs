@@ -3,22 +3,23 @@
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 
 use crate::broker::Broker;
-use crate::controller::Controller;
+use crate::controller::ControllerHandle;
 use crate::peer::body::PeerBody;
 use crate::peer::message::{Kind, MessageError, PeerError, PeerRequest, PeerResponse};
 
 /// What the peer listener calls. Calls about the metadata are answered while the broker starts.
 #[derive(Debug)]
 pub struct PeerService {
-    controller: Arc<Controller>,
+    controller: Arc<dyn ControllerHandle>,
     broker: OnceLock<Broker>,
 }
 
 impl PeerService {
     /// The service of a node whose broker has not started yet.
-    pub fn new(controller: Arc<Controller>) -> Arc<Self> {
+    pub fn new(controller: Arc<dyn ControllerHandle>) -> Arc<Self> {
         Arc::new(Self { controller, broker: OnceLock::new() })
     }
 
@@ -31,7 +32,11 @@ impl PeerService {
     ///
     /// # Errors
     /// [`MessageError`] if the request cannot be decoded.
-    pub async fn answer(&self, request: &Bytes) -> Result<PeerBody, MessageError> {
+    pub fn answer<'a>(&'a self, request: &'a Bytes) -> BoxFuture<'a, Result<PeerBody, MessageError>> {
+        Box::pin(self.dispatch(request))
+    }
+
+    async fn dispatch(&self, request: &Bytes) -> Result<PeerBody, MessageError> {
         let request = PeerRequest::decode(request)?;
         let from = self.controller.identity();
         let response = match (request.kind, self.broker.get()) {
@@ -43,7 +48,7 @@ impl PeerService {
             (Kind::Replicate | Kind::Partition | Kind::Group | Kind::Transaction | Kind::Queue, None) => {
                 PeerResponse { from, result: Err(PeerError::NotMe) }
             }
-            _ => PeerResponse { from, result: Box::pin(self.controller.answer(&request)).await },
+            _ => PeerResponse { from, result: Arc::clone(&self.controller).answer(&request).await },
         };
         Ok(response.encode().into())
     }

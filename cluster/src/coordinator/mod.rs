@@ -29,7 +29,7 @@ pub(crate) use self::machine::{Answer, BatchKind, InternalTopic, StateMachine, S
 pub(crate) use self::producers::Producers;
 use self::task::{CallQueue, RunEffect};
 use crate::error::Error;
-use crate::forward::{Leaders, PartitionRef, Retry, reply};
+use crate::forward::{LeaderAndEpoch, Leaders, PartitionRef, Retry, reply};
 use crate::partition::RoleChange;
 use crate::peer::message::{PeerError, PeerRequest};
 use crate::replica_manager::PartitionRegistry;
@@ -44,7 +44,17 @@ pub(crate) struct Coordinators<M: StateMachine> {
     tasks: watch::Sender<BTreeMap<PartitionIndex, Task<M>>>,
     /// Starts and ends the tasks.
     supervisor: AbortOnDropHandle<()>,
+    /// [`call_remote`]. It is a pointer, because each front end would otherwise compile its own copy of the encoders and
+    /// decoders of all calls (docs/decisions/build-profiles.md).
+    call_remote: CallRemote<M>,
 }
+
+type CallRemote<M> = for<'a> fn(
+    &'a Leaders,
+    &'a PartitionRef,
+    LeaderAndEpoch,
+    <M as StateMachine>::Call,
+) -> BoxFuture<'a, Result<<M as StateMachine>::Reply, Error>>;
 
 struct Task<M: StateMachine> {
     queue: CallQueue<M>,
@@ -77,7 +87,7 @@ impl<M: StateMachine> Coordinators<M> {
             Arc::new(run_effect),
         );
         let supervisor = AbortOnDropHandle::new(tokio::spawn(supervisor));
-        Ok(Arc::new(Self { leaders: Arc::clone(&context.leaders), tasks, supervisor }))
+        Ok(Arc::new(Self { leaders: Arc::clone(&context.leaders), tasks, supervisor, call_remote: call_remote::<M> }))
     }
 
     /// Ends all tasks.
@@ -121,8 +131,7 @@ impl<M: StateMachine> Coordinators<M> {
         if self.leaders.is_me(leader.node) {
             return self.call_local(at, call).await;
         }
-        let (reply, _) = Box::pin(self.leaders.call_node(at, leader, M::KIND, &(at, call))).await?;
-        Ok(reply)
+        (self.call_remote)(&self.leaders, at, leader, call).await
     }
 
     /// Sends a call whose answer does not matter, and that may be lost.
@@ -161,6 +170,19 @@ impl<M: StateMachine> Coordinators<M> {
         };
         queue.answer(call).await
     }
+}
+
+/// Sends a call to the coordinator on another node.
+fn call_remote<'a, M: StateMachine>(
+    leaders: &'a Leaders,
+    at: &'a PartitionRef,
+    leader: LeaderAndEpoch,
+    call: M::Call,
+) -> BoxFuture<'a, Result<M::Reply, Error>> {
+    Box::pin(async move {
+        let (reply, _) = leaders.call_node(at, leader, M::KIND, &(at, call)).await?;
+        Ok(reply)
+    })
 }
 
 /// Keeps one task for each partition of the topic `name` that this node leads.

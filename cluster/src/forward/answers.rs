@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tidegate_storage::Isolation;
 use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, RecordBatch, StoredBatches, Timestamp};
@@ -38,43 +39,49 @@ pub(super) struct OwnPartitions {
 
 impl OwnPartitions {
     /// Answers a call with an encoded response.
-    pub(super) async fn answer(&self, call: PartitionCall, batches: Bytes) -> Bytes {
-        let wait = call.wait();
-        match call {
-            PartitionCall::Describe { partitions } => {
-                reply(Ok(Vec::from_iter(partitions.iter().map(|of| self.describe(of).map_err(RemoteError::from)))))
-            }
-            PartitionCall::Watch { of, generation, log_start, high_watermark } => {
-                reply(self.watch(&of, generation, log_start, high_watermark).await)
-            }
-            PartitionCall::Read { of, generation, from, to, max_bytes, markers_end } => {
-                let isolation = if markers_end.is_some() { Isolation::Committed } else { Isolation::Uncommitted };
-                let range = ReadRange { from, to, max_bytes: max_bytes.min(READ_BYTES_MAX), isolation };
-                match self.read(&of, generation, range, markers_end).await {
-                    Ok(Some((batches, next))) => encode(&Ok::<_, RemoteError>(Some(next)), &[batches]),
-                    other => reply(other.map(|_| None::<Offset>)),
+    pub(super) fn answer(&self, call: PartitionCall, batches: Bytes) -> BoxFuture<'_, Bytes> {
+        Box::pin(async move {
+            let wait = call.wait();
+            match call {
+                PartitionCall::Describe { partitions } => {
+                    reply(Ok(Vec::from_iter(partitions.iter().map(|of| self.describe(of).map_err(RemoteError::from)))))
+                }
+                PartitionCall::Watch { of, generation, log_start, high_watermark } => {
+                    reply(self.watch(&of, generation, log_start, high_watermark).await)
+                }
+                PartitionCall::Read { of, generation, from, to, max_bytes, markers_end } => {
+                    let isolation = if markers_end.is_some() { Isolation::Committed } else { Isolation::Uncommitted };
+                    let range = ReadRange { from, to, max_bytes: max_bytes.min(READ_BYTES_MAX), isolation };
+                    match self.read(&of, generation, range, markers_end).await {
+                        Ok(Some((batches, next))) => encode(&Ok::<_, RemoteError>(Some(next)), &[batches]),
+                        other => reply(other.map(|_| None::<Offset>)),
+                    }
+                }
+                PartitionCall::Search { of, search: wanted, end } => {
+                    reply(async { search(&*self.get(&of)?, wanted, end).await }.await)
+                }
+                PartitionCall::Tail { of, count, end } => {
+                    reply(async { tail(&*self.get(&of)?, count, end).await }.await)
+                }
+                PartitionCall::EndTransaction { of, marker, visible_at } => {
+                    reply(self.end_transaction(&of, marker, visible_at).await)
+                }
+                PartitionCall::Seal { of, producer } => reply(async { self.get(&of)?.seal(producer).await }.await),
+                PartitionCall::Append { of, appends, .. } => reply(self.append(&of, &appends, batches, wait).await),
+                PartitionCall::Lookup { of, stamps } => {
+                    reply(async { self.get(&of)?.find_duplicate(stamps).await }.await)
+                }
+                PartitionCall::FindKey { of, partitions, partition_count, ids } => {
+                    reply(self.find_key(of, &partitions, partition_count, &ids).await)
+                }
+                PartitionCall::Trim { of, before } => reply(self.trim(&of, before).await),
+                PartitionCall::Traffic => reply(Ok(&*self.traffic.lock())),
+                PartitionCall::CompactedEnd { of } => {
+                    let replica = self.registry.replica(of.id, of.partition).ok_or(Error::LeaderUnavailable);
+                    reply(replica.map(|replica| replica.compactor().compacted_end()))
                 }
             }
-            PartitionCall::Search { of, search: wanted, end } => {
-                reply(async { search(&*self.get(&of)?, wanted, end).await }.await)
-            }
-            PartitionCall::Tail { of, count, end } => reply(async { tail(&*self.get(&of)?, count, end).await }.await),
-            PartitionCall::EndTransaction { of, marker, visible_at } => {
-                reply(self.end_transaction(&of, marker, visible_at).await)
-            }
-            PartitionCall::Seal { of, producer } => reply(async { self.get(&of)?.seal(producer).await }.await),
-            PartitionCall::Append { of, appends, .. } => reply(self.append(&of, &appends, batches, wait).await),
-            PartitionCall::Lookup { of, stamps } => reply(async { self.get(&of)?.find_duplicate(stamps).await }.await),
-            PartitionCall::FindKey { of, partitions, partition_count, ids } => {
-                reply(self.find_key(of, &partitions, partition_count, &ids).await)
-            }
-            PartitionCall::Trim { of, before } => reply(self.trim(&of, before).await),
-            PartitionCall::Traffic => reply(Ok(&*self.traffic.lock())),
-            PartitionCall::CompactedEnd { of } => {
-                let replica = self.registry.replica(of.id, of.partition).ok_or(Error::LeaderUnavailable);
-                reply(replica.map(|replica| replica.compactor().compacted_end()))
-            }
-        }
+        })
     }
 
     /// # Errors

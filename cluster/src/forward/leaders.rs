@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -170,42 +171,44 @@ impl Leaders {
     ///
     /// # Errors
     /// As [`Leaders::call`].
-    pub(crate) async fn find_key(
-        &self,
-        topic: &Topic,
+    pub(crate) fn find_key<'a>(
+        &'a self,
+        topic: &'a Topic,
         partitions: Vec<PartitionIndex>,
-        ids: &[i64],
-    ) -> Result<Option<i64>, Error> {
-        let mut retry = Retry::new();
-        loop {
-            let mut by_leader = BTreeMap::<_, Vec<_>>::new();
-            for partition in &partitions {
-                let leader = self.of(&PartitionRef::new(topic, *partition)).ok().map(|leader| leader.node);
-                by_leader.entry(leader).or_default().push(*partition);
-            }
+        ids: &'a [i64],
+    ) -> BoxFuture<'a, Result<Option<i64>, Error>> {
+        Box::pin(async move {
+            let mut retry = Retry::new();
+            loop {
+                let mut by_leader = BTreeMap::<_, Vec<_>>::new();
+                for partition in &partitions {
+                    let leader = self.of(&PartitionRef::new(topic, *partition)).ok().map(|leader| leader.node);
+                    by_leader.entry(leader).or_default().push(*partition);
+                }
 
-            let ask = async |partitions: Vec<PartitionIndex>| {
-                let of = PartitionRef::new(topic, partitions[0]);
-                let call = PartitionCall::FindKey {
-                    of: of.clone(),
-                    partitions,
-                    partition_count: topic.partition_count(),
-                    ids: ids.to_vec(),
+                let ask = async |partitions: Vec<PartitionIndex>| {
+                    let of = PartitionRef::new(topic, partitions[0]);
+                    let call = PartitionCall::FindKey {
+                        of: of.clone(),
+                        partitions,
+                        partition_count: topic.partition_count(),
+                        ids: ids.to_vec(),
+                    };
+                    self.call_once::<Option<i64>>(&of, call, &[]).await.map(|(found, _)| found)
                 };
-                self.call_once::<Option<i64>>(&of, call, &[]).await.map(|(found, _)| found)
-            };
-            let answers = join_all(Vec::from_iter(by_leader.into_values().map(ask))).await;
-            if let Some(id) = answers.iter().flatten().flatten().next() {
-                return Ok(Some(*id));
-            }
+                let answers = join_all(Vec::from_iter(by_leader.into_values().map(ask))).await;
+                if let Some(id) = answers.iter().flatten().flatten().next() {
+                    return Ok(Some(*id));
+                }
 
-            match answers.into_iter().find_map(Result::err) {
-                None => return Ok(None),
-                Some(Error::LeaderUnavailable | Error::WriteTimeout) if retry.again(self).await => {}
-                Some(Error::WriteTimeout) => return Err(Error::LeaderUnavailable),
-                Some(error) => return Err(error),
+                match answers.into_iter().find_map(Result::err) {
+                    None => return Ok(None),
+                    Some(Error::LeaderUnavailable | Error::WriteTimeout) if retry.again(self).await => {}
+                    Some(Error::WriteTimeout) => return Err(Error::LeaderUnavailable),
+                    Some(error) => return Err(error),
+                }
             }
-        }
+        })
     }
 
     /// Makes one attempt to end a transaction in a partition, and waits until that is acknowledged. Returns whether the
@@ -238,7 +241,7 @@ impl Leaders {
     ) -> Result<(T, Bytes), Error> {
         let leader = self.of(of)?;
         if self.is_me(leader.node) {
-            return read_reply(&Box::pin(self.own.answer(call, batches.concat().into())).await);
+            return read_reply(&self.own.answer(call, batches.concat().into()).await);
         }
         self.call_waiting(of, leader, Kind::Partition, &call, batches, call.wait()).await
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 use tidegate_types::{LeaderEpoch, NodeId, Offset, Timestamp, TopicPartition};
 use tokio::sync::watch;
@@ -132,23 +133,26 @@ impl Logs {
     }
 
     /// Asks another node. `leader` is that of the first partition.
-    async fn ask(
+    fn ask(
         &self,
         leader: LeaderAndEpoch,
         partitions: Vec<PartitionRef>,
-    ) -> Vec<(TopicPartition, Result<LogState, Error>)> {
-        let call = PartitionCall::Describe { partitions: partitions.clone() };
-        let asked = self.leaders.call_node::<Vec<Result<LogState, RemoteError>>>(
-            &partitions[0],
-            leader,
-            Kind::Partition,
-            &call,
-        );
-        let mut states = timeout(DESCRIBE_TIMEOUT, asked).await.into_iter().flatten().flat_map(|(states, _)| states);
-        partitions
-            .iter()
-            .map(|of| (of.name(), states.next().unwrap_or(Err(RemoteError::NotLeading)).map_err(Error::from)))
-            .collect()
+    ) -> BoxFuture<'_, Vec<(TopicPartition, Result<LogState, Error>)>> {
+        Box::pin(async move {
+            let call = PartitionCall::Describe { partitions: partitions.clone() };
+            let asked = self.leaders.call_node::<Vec<Result<LogState, RemoteError>>>(
+                &partitions[0],
+                leader,
+                Kind::Partition,
+                &call,
+            );
+            let mut states =
+                timeout(DESCRIBE_TIMEOUT, asked).await.into_iter().flatten().flat_map(|(states, _)| states);
+            partitions
+                .iter()
+                .map(|of| (of.name(), states.next().unwrap_or(Err(RemoteError::NotLeading)).map_err(Error::from)))
+                .collect()
+        })
     }
 
     /// The log of a partition that this node leads.

@@ -22,7 +22,7 @@ mod remote_error;
 mod routed_log;
 
 pub(crate) use self::appends::{AppendQueues, Slot};
-pub(crate) use self::leaders::{Leaders, Retry};
+pub(crate) use self::leaders::{LeaderAndEpoch, Leaders, Retry};
 pub(crate) use self::log_state::{LogState, LogStates, Seen};
 pub(crate) use self::logs::{LeaderWait, Log, Logs};
 pub(crate) use self::messages::{Generation, PartitionCall, PartitionRef, Search, reply};

@@ -8,6 +8,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tidegate_types::{NodeId, Offset, Timestamp, TopicPartition};
 use tokio::sync::watch;
@@ -149,57 +150,61 @@ impl RoutedLog {
 
     /// Reads from this node's replica if that has the records, else from a follower in this node's rack, else from the
     /// leader.
-    pub(super) async fn read(&self, range: ReadRange) -> Result<Option<(Bytes, Offset)>, Error> {
-        let ReadRange { from, max_bytes, .. } = range;
-        let markers_end = markers_end(range, self.state().high_watermark);
-        let in_flight = &self.leaders.own.in_flight;
-        let mut retry = Retry::new();
-        if from < self.state().log_start {
-            return Ok(None);
-        }
-        if let Some(found) = self.leaders.own.read_replica(&self.of, self.state().epoch, range, markers_end).await {
-            return Ok(Some(found));
-        }
-        let mut permit =
-            in_flight.admit(max_bytes.min(usize::try_from(self.bytes_from(from)).unwrap_or(usize::MAX)))?;
-        let mut follower = self.follower_in_rack();
-        while self.offsets.has_changed().is_ok() {
-            let call = PartitionCall::read(self.of.clone(), self.state().generation(), range, markers_end);
-            let nearby = match follower.take() {
-                Some(node) => {
-                    self.leaders.ask_follower::<Option<Offset>>(node, &call).await.filter(|(next, _)| next.is_some())
-                }
-                None => None,
-            };
-            let answer = if let Some(answer) = nearby {
-                Ok(answer)
-            } else {
-                self.leaders.call_once(&self.of, call.clone(), &[]).await
-            };
-            let answer = match answer {
-                Err(error) if error.is_damage() => self
-                    .leaders
-                    .read_from_followers(&self.of, &call)
-                    .await
-                    .map(|(batches, next)| (Some(next), batches))
-                    .ok_or(error),
-                answer => answer,
-            };
-            match answer {
-                Ok((Some(next), batches)) => {
-                    permit.grow(batches.len().saturating_sub(permit.amount()))?;
-                    return Ok(Some((batches.counted(permit), next)));
-                }
-                Ok((None, _)) if from < self.state().log_start => return Ok(None),
-                // The watch brings the new log start, or the new epoch.
-                Ok((None, _)) | Err(Error::LeaderUnavailable | Error::WriteTimeout) => {}
-                Err(error) => return Err(error),
+    pub(super) fn read(&self, range: ReadRange) -> BoxFuture<'_, Result<Option<(Bytes, Offset)>, Error>> {
+        Box::pin(async move {
+            let ReadRange { from, max_bytes, .. } = range;
+            let markers_end = markers_end(range, self.state().high_watermark);
+            let in_flight = &self.leaders.own.in_flight;
+            let mut retry = Retry::new();
+            if from < self.state().log_start {
+                return Ok(None);
             }
-            if !retry.again(&self.leaders).await {
-                break;
+            if let Some(found) = self.leaders.own.read_replica(&self.of, self.state().epoch, range, markers_end).await {
+                return Ok(Some(found));
             }
-        }
-        Err(Error::LeaderUnavailable)
+            let mut permit =
+                in_flight.admit(max_bytes.min(usize::try_from(self.bytes_from(from)).unwrap_or(usize::MAX)))?;
+            let mut follower = self.follower_in_rack();
+            while self.offsets.has_changed().is_ok() {
+                let call = PartitionCall::read(self.of.clone(), self.state().generation(), range, markers_end);
+                let nearby = match follower.take() {
+                    Some(node) => self
+                        .leaders
+                        .ask_follower::<Option<Offset>>(node, &call)
+                        .await
+                        .filter(|(next, _)| next.is_some()),
+                    None => None,
+                };
+                let answer = if let Some(answer) = nearby {
+                    Ok(answer)
+                } else {
+                    self.leaders.call_once(&self.of, call.clone(), &[]).await
+                };
+                let answer = match answer {
+                    Err(error) if error.is_damage() => self
+                        .leaders
+                        .read_from_followers(&self.of, &call)
+                        .await
+                        .map(|(batches, next)| (Some(next), batches))
+                        .ok_or(error),
+                    answer => answer,
+                };
+                match answer {
+                    Ok((Some(next), batches)) => {
+                        permit.grow(batches.len().saturating_sub(permit.amount()))?;
+                        return Ok(Some((batches.counted(permit), next)));
+                    }
+                    Ok((None, _)) if from < self.state().log_start => return Ok(None),
+                    // The watch brings the new log start, or the new epoch.
+                    Ok((None, _)) | Err(Error::LeaderUnavailable | Error::WriteTimeout) => {}
+                    Err(error) => return Err(error),
+                }
+                if !retry.again(&self.leaders).await {
+                    break;
+                }
+            }
+            Err(Error::LeaderUnavailable)
+        })
     }
 
     /// Another node of this node's rack that has an in-sync replica, unless the leader is in the rack.
@@ -210,12 +215,20 @@ impl RoutedLog {
         image.replica_in(state, rack).filter(|node| Some(*node) != state.leader && !self.leaders.is_me(*node))
     }
 
-    pub(super) async fn tail(&self, count: u64, end: Offset) -> Result<Offset, Error> {
-        self.leaders.call(&self.of, PartitionCall::Tail { of: self.of.clone(), count, end }, true).await
+    pub(super) fn tail(&self, count: u64, end: Offset) -> BoxFuture<'_, Result<Offset, Error>> {
+        Box::pin(async move {
+            self.leaders.call(&self.of, PartitionCall::Tail { of: self.of.clone(), count, end }, true).await
+        })
     }
 
-    pub(super) async fn search(&self, search: Search, end: Offset) -> Result<Option<(Offset, Timestamp)>, Error> {
-        self.leaders.call(&self.of, PartitionCall::Search { of: self.of.clone(), search, end }, true).await
+    pub(super) fn search(
+        &self,
+        search: Search,
+        end: Offset,
+    ) -> BoxFuture<'_, Result<Option<(Offset, Timestamp)>, Error>> {
+        Box::pin(async move {
+            self.leaders.call(&self.of, PartitionCall::Search { of: self.of.clone(), search, end }, true).await
+        })
     }
 }
 

@@ -36,7 +36,7 @@ pub enum CodecError {
     },
 }
 
-pub(super) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
+pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     encode_as(FIRST_VERSION, value)
 }
 
@@ -49,7 +49,7 @@ pub(super) fn encode_as<T: Serialize>(version: u8, value: &T) -> Vec<u8> {
     }
 }
 
-pub(super) fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T, CodecError> {
+pub fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T, CodecError> {
     match bytes.split_first() {
         None => Err(CodecError::Empty(what)),
         Some((FIRST_VERSION..=VERSION, json)) => {

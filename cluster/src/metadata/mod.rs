@@ -1,7 +1,7 @@
 //! The cluster's metadata: topics, nodes and configs. Raft replicates it.
 //!
 //! The rest of this crate uses the trait [`MetadataQuorum`](quorum::MetadataQuorum) and the images that it publishes.
-//! Only this module uses openraft.
+//! Raft itself is in the crate `tidegate-controller`.
 //!
 //! ```text
 //!   broker ── propose(Command) ──> quorum ──> Raft log (synced) ──> state.apply ──> image ── watch ──> broker
@@ -9,7 +9,7 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | [`quorum`] | the trait, and its implementation with openraft |
+//! | [`quorum`] | the trait, and the state of a quorum |
 //! | [`command`] | changes of the metadata: the entries of Raft's log |
 //! | [`state`] | applying a command: the controller's state machine |
 //! | [`election`] | the in-sync replicas and the leader of a partition |
@@ -20,13 +20,12 @@
 //! | `growth` | the earlier numbers of a topic's partitions |
 //! | [`history`] | removed tombstones, and the logs from which a topic was restored |
 //! | [`version`] | cluster versions |
-//! | [`rebuild`] | restoring lost metadata from the partition directories |
 //! | [`producers`] | assigned producer ids, and the names that are bound to them |
 //! | [`queue`] | the definitions of queues |
 //! | `secret` | the cluster's secret, and the ids that are derived with it |
 //! | `records`, `codec` | the stored form of the state |
 
-mod codec;
+pub mod codec;
 pub mod command;
 pub mod election;
 pub mod evidence;
@@ -39,7 +38,6 @@ pub mod placement;
 pub mod producers;
 pub mod queue;
 pub mod quorum;
-pub mod rebuild;
 pub(crate) mod recent;
 mod records;
 pub mod secret;
@@ -48,4 +46,4 @@ pub mod version;
 
 pub use codec::CodecError;
 
-pub(crate) use self::node::name_nodes;
+pub use self::node::name_nodes;

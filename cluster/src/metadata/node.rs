@@ -154,7 +154,7 @@ pub struct NodeProcess {
 
 impl NodeProcess {
     /// A process of this program with the default roles, which knows nothing about how the previous one stopped.
-    pub(crate) fn new(id: Uuid) -> Self {
+    pub fn new(id: Uuid) -> Self {
         Self {
             id,
             boot_id: None,
@@ -174,7 +174,7 @@ impl NodeProcess {
 }
 
 /// "node 2", or "nodes 2, 3".
-pub(crate) fn name_nodes<'n>(nodes: impl IntoIterator<Item = &'n NodeId>) -> String {
+pub fn name_nodes<'n>(nodes: impl IntoIterator<Item = &'n NodeId>) -> String {
     let ids: Vec<_> = nodes.into_iter().map(NodeId::to_string).collect();
     format!("{} {}", if ids.len() == 1 { "node" } else { "nodes" }, ids.join(", "))
 }

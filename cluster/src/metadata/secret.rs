@@ -41,7 +41,7 @@ impl ClusterSecret {
     }
 
     /// A hash of metadata that contains the secret. It can be shown to clients.
-    pub(crate) fn hash_of_snapshot(&self, snapshot: &[u8]) -> String {
+    pub fn hash_of_snapshot(&self, snapshot: &[u8]) -> String {
         format!("{:016x}", self.derive_id(1 << 62, &[b"snapshot", snapshot]))
     }
 

@@ -13,7 +13,7 @@ use super::{CallFailure, PeerAddress, Transport, Unreachable};
 
 /// Why a call failed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum CallError {
+pub enum CallError {
     #[error("it takes no peers")]
     NoAddress,
     #[error(transparent)]
@@ -32,19 +32,19 @@ pub(crate) enum CallError {
 
 /// Calls one node.
 #[derive(Debug, Clone)]
-pub(crate) struct PeerClient {
-    pub(crate) transport: Arc<dyn Transport>,
+pub struct PeerClient {
+    pub transport: Arc<dyn Transport>,
     /// This node.
-    pub(crate) from: NodeIdentity,
+    pub from: NodeIdentity,
     /// The node that is called, with the store that it must have.
-    pub(crate) to: NodeIdentity,
+    pub to: NodeIdentity,
     /// The address of that node; `None` if it accepts no peers.
-    pub(crate) address: Option<String>,
+    pub address: Option<String>,
 }
 
 impl PeerClient {
     /// Sends a request and returns the body of the response.
-    pub(crate) async fn call(&self, kind: Kind, body: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
+    pub async fn call(&self, kind: Kind, body: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
         let node_id = self.to.node_id;
         let response = self.send(kind, body, timeout).await?;
         if response.from != self.to {
@@ -54,7 +54,7 @@ impl PeerClient {
     }
 
     /// As [`PeerClient::call`], with JSON in both bodies.
-    pub(crate) async fn call_json<T: DeserializeOwned>(
+    pub async fn call_json<T: DeserializeOwned>(
         &self,
         kind: Kind,
         body: &impl Serialize,
@@ -64,7 +64,7 @@ impl PeerClient {
     }
 
     /// Calls whichever node is at the address, with JSON in both bodies. Returns that node too.
-    pub(crate) async fn call_any<T: DeserializeOwned>(
+    pub async fn call_any<T: DeserializeOwned>(
         &self,
         kind: Kind,
         body: &impl Serialize,
@@ -91,7 +91,7 @@ impl PeerClient {
 
 impl CallError {
     /// Whether the called node may have carried out the request.
-    pub(crate) fn may_have_effect(&self) -> bool {
+    pub fn may_have_effect(&self) -> bool {
         match self {
             Self::NoAddress | Self::Stranger { .. } => false,
             Self::Refused { refused, .. } => matches!(refused, PeerError::Stopped(_)),

@@ -54,7 +54,7 @@ pub struct NodeIdentity {
 impl NodeIdentity {
     /// The receiver of a call that any node may answer. `node_id` is the node that is expected at the address, if one
     /// is.
-    pub(crate) fn any(node_id: Option<NodeId>) -> Self {
+    pub fn any(node_id: Option<NodeId>) -> Self {
         Self { node_id: node_id.unwrap_or(NodeId::new(u64::MAX)), store_id: Uuid::nil() }
     }
 }
@@ -202,7 +202,7 @@ impl PeerResponse {
 }
 
 /// Encodes a body.
-pub(crate) fn json<T: Serialize>(value: &T) -> Bytes {
+pub fn json<T: Serialize>(value: &T) -> Bytes {
     match serde_json::to_vec(value) {
         Ok(bytes) => bytes.into(),
         Err(error) => unreachable!("memory takes every byte, and keys are numbers or strings: {error}"),
@@ -210,12 +210,12 @@ pub(crate) fn json<T: Serialize>(value: &T) -> Bytes {
 }
 
 /// Decodes the body of a request.
-pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, PeerError> {
+pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, PeerError> {
     serde_json::from_slice(body).map_err(|error| PeerError::Malformed(error.to_string()))
 }
 
 /// Joins a head and a body. Bodies that have a head of their own are encoded with this function too.
-pub(crate) fn frame<T: Serialize>(head: &T, body: &[u8]) -> Bytes {
+pub fn frame<T: Serialize>(head: &T, body: &[u8]) -> Bytes {
     let head = json(head);
     let mut message = BytesMut::with_capacity(PREFIX_BYTES + head.len() + body.len());
     message.put_u8(VERSION);
@@ -226,7 +226,7 @@ pub(crate) fn frame<T: Serialize>(head: &T, body: &[u8]) -> Bytes {
 }
 
 /// Splits a message of [`frame`] into its head and its body.
-pub(crate) fn unframe<T: DeserializeOwned>(message: &Bytes) -> Result<(T, Bytes), MessageError> {
+pub fn unframe<T: DeserializeOwned>(message: &Bytes) -> Result<(T, Bytes), MessageError> {
     let version = *message.first().ok_or(MessageError::Truncated)?;
     if version != VERSION {
         return Err(MessageError::Version(version));

@@ -2,7 +2,7 @@
 //! them.
 
 pub mod body;
-pub(crate) mod client;
+pub mod client;
 pub mod message;
 pub(crate) mod replication;
 

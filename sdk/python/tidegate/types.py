@@ -753,7 +753,7 @@ class NodeVersions(TypedDict):
     max_version: int
     min_version: int
     node_id: int
-    release: NotRequired[str]
+    release: str
 
 
 class OffsetItem(TypedDict):
@@ -1602,7 +1602,7 @@ class TokenScope(TypedDict):
 
 
 class TokenWrites(TypedDict):
-    'What each record that a token writes must have. Needs cluster version 9.'
+    'What each record that a token writes must have.'
 
     headers: NotRequired[dict[str, str]]
     key: NotRequired[str]

@@ -1004,8 +1004,8 @@ export type NodeVersions = {
   min_version: number;
   /** The node's id. */
   node_id: number;
-  /** The release of its program. Absent if the program supports only cluster version 1. */
-  release?: string;
+  /** The release of its program. */
+  release: string;
 };
 
 /** An offset to commit. */
@@ -2182,7 +2182,7 @@ export type TokenScope = {
   actions: Array<string>;
   /** Whether the actions apply to the cluster. */
   cluster?: boolean;
-  /** The token reads only records for which this CEL expression is true, such as `headers.to == "ann"`. Needs cluster version 9. */
+  /** The token reads only records for which this CEL expression is true, such as `headers.to == "ann"`. */
   filter?: string;
   /** The groups; by default none. */
   groups?: Array<NameOrPrefix>;
@@ -2193,7 +2193,7 @@ export type TokenScope = {
   writes?: TokenWrites;
 };
 
-/** What each record that a token writes must have. Needs cluster version 9. */
+/** What each record that a token writes must have. */
 export type TokenWrites = {
   /** Up to 8 headers that the node adds. A record that has one of these names, in any case, is refused. Names and values have up to 255 characters. */
   headers?: { [name: string]: string };

@@ -8,7 +8,7 @@ use serde_json::json;
 use tidegate_cli::Failure;
 use tidegate_cli::completion::candidates;
 use tidegate_cli::syntax::config_keys::key_value;
-use tidegate_cli::terminal::output::{Output, table};
+use tidegate_transfer::terminal::output::{Output, table};
 
 use super::options;
 use crate::config::{ConfigError, DEFINITIONS, Flag, Inputs, Loaded, load};

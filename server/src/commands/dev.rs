@@ -14,11 +14,11 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
-use tidegate_cli::signals::Signals;
-use tidegate_cli::terminal::output::Output;
 use tidegate_cli::{Failure, Invocation, status_text};
 use tidegate_client::{Client, ClusterDescription, RequestHeaders};
 use tidegate_storage::files::directory_check::check_format;
+use tidegate_transfer::signals::Signals;
+use tidegate_transfer::terminal::output::Output;
 
 use super::config::load_file;
 use super::serve::keep_files_private;

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tidegate_cli::Failure;
 use tidegate_cli::completion::candidates;
 use tidegate_cli::syntax::config_keys::unknown_key;
-use tidegate_cli::terminal::output::{Look, Output, styled_table};
+use tidegate_transfer::terminal::output::{Look, Output, styled_table};
 use tidegate_types::{amount, cluster_config, topic_config};
 
 use crate::config::{DEFINITIONS, Definition, ISSUER_DEFINITIONS, Kind};

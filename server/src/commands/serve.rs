@@ -3,14 +3,17 @@
 use std::io::ErrorKind;
 
 use tidegate_cli::Failure;
-use tidegate_cli::signals::{Signals, StopSignal};
-use tidegate_cli::terminal::output::Output;
+use tidegate_transfer::signals::{Signals, StopSignal};
+use tidegate_transfer::terminal::output::Output;
 
 use super::config::{NodeArguments, load_or_fail};
 use crate::banner::Credentials;
 use crate::config::Config;
 use crate::node::{Node, StartError};
 use crate::{banner, notify, telemetry};
+
+/// Code without optimisation has large stack frames. A stack takes memory only as far as it is used.
+const STACK_BYTES: usize = 16 << 20;
 
 /// The exit code of shells for a program that SIGINT has ended.
 const EXIT_INTERRUPTED: i32 = 130;
@@ -23,7 +26,11 @@ pub(super) fn run(arguments: &NodeArguments, output: &Output) -> Result<(), Fail
     for warning in &loaded.warnings {
         tracing::warn!("{warning}");
     }
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("tidegate").build()?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .thread_name("tidegate")
+        .thread_stack_size(STACK_BYTES)
+        .build()?;
     let outcome = runtime.block_on(serve(&loaded.config, output));
     // After an interrupted start, a thread may still read the disk. Its result is not needed.
     runtime.shutdown_background();

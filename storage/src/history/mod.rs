@@ -36,6 +36,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tidegate_types::Offset;
+use tidegate_types::test_volume;
 use world::World;
 
 const ROOT: &str = "/data";
@@ -185,14 +186,14 @@ fn play_many(play: Play, count: u64) -> u64 {
 /// scan, readers never go back and get no error, and no start refuses a disk without damage.
 #[test]
 fn histories_of_leaders_keep_all_promises() {
-    play_many(|seed, left_out| play_as(Role::Leader, 0, seed, left_out), 10_000);
+    play_many(|seed, left_out| play_as(Role::Leader, 0, seed, left_out), test_volume(500, 10_000));
 }
 
 /// The same holds for logs that follow a leader: with gaps between batches, changing epochs and truncations. Records
 /// that a truncation has removed do not come back, and neither do their producers.
 #[test]
 fn histories_of_followers_keep_all_promises() {
-    play_many(|seed, left_out| play_as(Role::Follower, 0, seed, left_out), 10_000);
+    play_many(|seed, left_out| play_as(Role::Follower, 0, seed, left_out), test_volume(500, 10_000));
 }
 
 /// The same holds for leaders and followers whose small appends are synced in a journal, also while it is full or has
@@ -208,7 +209,7 @@ fn histories_with_a_journal_keep_all_promises() {
             left_out,
         )
     };
-    let histories = play_many(play, 10_000);
+    let histories = play_many(play, test_volume(500, 10_000));
     let freed = journal::FILES_FREED.load(Ordering::Relaxed);
     println!("the journals have freed files {freed} times");
     assert!(histories < 100 || freed > 8 * histories, "the journals hardly wrap");

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidegate_types::batch::StoredBatches;
+use tidegate_types::test_volume;
 use tidegate_types::topic_config::{CleanupPolicy, Durability};
 use tidegate_types::{
     LeaderEpoch, Moment, NodeId, PartitionIndex, SequencedBatch, Timestamp, TopicConfig, TopicId, TopicName,
@@ -435,5 +436,5 @@ fn play(seed: u64, left_out: &[u64]) -> Result<u64, FailedHistory> {
 /// record is lost.
 #[test]
 fn a_follower_has_the_records_of_its_leader() {
-    play_many(play, 5_000);
+    play_many(play, test_volume(400, 5_000));
 }

@@ -307,6 +307,7 @@ async fn a_bad_network() {
 /// counted as written exist, those counted as not written do not, and no record exists twice. Continuing at the line
 /// that it names writes all records.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-long"]
 async fn a_bad_network_without_sequences() {
     const COUNT: u64 = 100_000;
     let site = Site::new();

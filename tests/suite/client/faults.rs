@@ -167,6 +167,7 @@ async fn a_million_records_over_a_bad_network() {
 /// Without idempotence and with five requests in progress, a million records over a bad network are all written. A
 /// record can be overtaken only by the four batches that are sent at the same time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-long"]
 async fn a_million_records_without_idempotence() {
     const COUNT: u64 = 1_000_000;
     const IN_FLIGHT: u64 = 5;

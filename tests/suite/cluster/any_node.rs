@@ -142,6 +142,7 @@ fn every_endpoint_is_answered_by_every_node() {
 /// Bodies of 30 MiB are written once and read while leaders move: through a node without a replica, and through one
 /// that leads in turns.
 #[test]
+#[ignore = "make test-long"]
 fn large_bodies_are_forwarded() {
     let nodes = cluster();
     while_leaders_move(&nodes, Duration::from_millis(200), |next_move| {

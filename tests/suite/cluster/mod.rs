@@ -164,6 +164,7 @@ fn a_controller_that_gets_no_calls_steps_aside() {
 /// After all nodes were killed and started in any order, they have the same metadata, and every partition has a leader
 /// and all replicas.
 #[test]
+#[ignore = "make test-long"]
 fn all_nodes_are_killed_and_started_in_every_order() {
     let mut nodes = Nodes::running(3).unwrap();
     let load = Load::start(&nodes, &[1, 2, 3]).unwrap();

@@ -22,6 +22,7 @@ fn says(nodes: &Nodes, node: u8, words: &str, code: i32, text: &str) {
 
 /// One of the two leaving nodes is dead, and the other one gets the command.
 #[test]
+#[ignore = "make test-long"]
 fn three_nodes_become_five_and_three_again() {
     let mut nodes = Nodes::running(3).unwrap();
     must(&nodes, 1, "PUT", "/v1/topics/t", &json!({"partitions": 12}));

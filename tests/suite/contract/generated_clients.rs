@@ -36,12 +36,14 @@ fn try_client(language: &str) {
 
 /// The client for TypeScript passes the type checker and works, also with a later release.
 #[test]
+#[ignore = "make test-long"]
 fn typescript() {
     try_client("typescript");
 }
 
 /// The client for Python is complete, passes the type checker and works, also with a later release.
 #[test]
+#[ignore = "make test-long"]
 fn python() {
     try_client("python");
 }

@@ -45,6 +45,7 @@ fn lint(node: &Path, document: &Path) -> (u64, String) {
 
 /// redocly finds no errors and no warnings in the document.
 #[test]
+#[ignore = "make test-long"]
 fn a_linter_finds_nothing() {
     let Some(node) = node_folder().unwrap() else { return };
     let contract = root().join("openapi/openapi.json");

@@ -17,6 +17,7 @@ response_schema_conformance,unsupported_method,use_after_free,ensure_resource_av
 /// A node with accounts answers all generated requests of its administrator as documented, and refuses them without a
 /// valid token.
 #[test]
+#[ignore = "make test-long"]
 fn the_node_follows_its_document() {
     // Long polls would only take time. The generated requests revoke tokens and delete users, which cannot affect a
     // JWT.

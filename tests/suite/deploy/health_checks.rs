@@ -86,7 +86,12 @@ fn health_checks_pass_without_configuration() {
     let starting = runtime.block_on(async {
         let listener = listen("127.0.0.1", 0).await.unwrap();
         let address = listener.local_addr().unwrap();
-        tokio::spawn(serve(listener, ApiState::new(ApiConfig::default()), Box::pin(std::future::pending())));
+        tokio::spawn(serve(
+            listener,
+            ApiState::new(ApiConfig::default()),
+            tidegate_admin::routes(),
+            Box::pin(std::future::pending()),
+        ));
         address
     });
     let data = tempfile::tempdir().unwrap();

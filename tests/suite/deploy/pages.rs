@@ -144,6 +144,7 @@ fn follow_over_restarts(has_accounts: bool) {
 
 /// Each `EventSource` and each socket gets each record once, over a stop, a crash and a slow start.
 #[test]
+#[ignore = "make test-long"]
 fn a_page_outlives_restarts() {
     follow_over_restarts(false);
 }

@@ -155,6 +155,7 @@ async fn compaction_keeps_latest_values() {
 
 /// If the node is killed repeatedly during compaction, the latest acknowledged value of every key still exists.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long"]
 async fn kills_during_compaction_lose_nothing() {
     let data = tempfile::tempdir().unwrap();
     let node = start(data.path());

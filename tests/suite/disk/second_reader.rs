@@ -121,6 +121,7 @@ pub(crate) fn check_with_kafkas_tool(log: &Path) {
 
 /// The second reader passes its own tests.
 #[test]
+#[ignore = "make test-long"]
 fn it_passes_its_own_tests() {
     let folder = oracle::root().join("tests/oracle");
     let output = Command::new(oracle::program("python").unwrap())

@@ -11,7 +11,6 @@ use tidegate_tests::proxy::Random;
 use super::*;
 
 const PARTITIONS: usize = 3;
-const CUTS: usize = 1_000;
 
 /// What a reader has got in each partition, and its cursor.
 #[derive(Default)]
@@ -57,13 +56,13 @@ impl Reader {
         }
     }
 
-    /// Follows until [`CUTS`] connections have delivered records and were cut. With transport 3, each connection has a
+    /// Follows until `wanted` connections have delivered records and were cut. With transport 3, each connection has a
     /// random one.
-    fn suffer(mut self, node: &RwLock<SocketAddr>, transport: u64) -> Self {
+    fn suffer(mut self, node: &RwLock<SocketAddr>, transport: u64, wanted: usize) -> Self {
         let mut random = Random::new(transport);
         let mut cuts = 0;
         let mut bytes = 4_000;
-        while cuts < CUTS {
+        while cuts < wanted {
             let proxy = cut_after(*node.read(), random.below(bytes)).unwrap();
             let before = self.values.each_ref().map(Vec::len);
             self.follow(proxy, if transport == 3 { random.below(3) } else { transport }).unwrap_err();
@@ -77,8 +76,7 @@ impl Reader {
 
 /// Readers on each transport, and one that changes it, are cut at random bytes while records flow and the node is
 /// killed. Each gets what a fetch finds in the log at the end.
-#[test]
-fn readers_are_cut_a_thousand_times() {
+fn cut_readers(cuts: usize) {
     let mut site = Site::new(3);
     let cursor = site.stream("").frame().unwrap()["cursor"].as_str().unwrap().to_owned();
     let node = &RwLock::new(site.node.address());
@@ -97,7 +95,7 @@ fn readers_are_cut_a_thousand_times() {
         });
         let readers = [0, 1, 2, 3].map(|transport| {
             let reader = Reader { cursor: cursor.clone(), ..Reader::default() };
-            scope.spawn(move || reader.suffer(node, transport))
+            scope.spawn(move || reader.suffer(node, transport, cuts))
         });
         while !readers.iter().all(|reader| reader.is_finished()) {
             std::thread::sleep(Duration::from_secs(1));
@@ -124,7 +122,7 @@ fn readers_are_cut_a_thousand_times() {
         assert!(log.values[partition].starts_with(&reader.values[partition]));
     }
     println!(
-        "{CUTS} cuts for each of 4 readers, {kills} kills; records: {:?}",
+        "{cuts} cuts for each of 4 readers, {kills} kills; records: {:?}",
         readers.map(|reader| reader.values.map(|it| it.len()))
     );
 }
@@ -189,4 +187,15 @@ fn frames_of_one_round_have_their_own_cursors() {
         let mut resumed = site.subscribe(&json!({"from": {"cursor": frames[last]["cursor"]}, "max_records": 1}));
         assert_eq!(offsets(&expect(&mut resumed, "records")), [last as u64 + 1]);
     }
+}
+
+#[test]
+fn readers_are_cut() {
+    cut_readers(60);
+}
+
+#[test]
+#[ignore = "make test-long"]
+fn readers_are_cut_a_thousand_times() {
+    cut_readers(1_000);
 }

@@ -26,6 +26,7 @@ fn node() {
 
 /// The same holds in Chromium. `EventSource` continues over restarts, and a page of a foreign origin gets no socket.
 #[test]
+#[ignore = "make test-long"]
 fn chromium() {
     run_script("chromium");
 }

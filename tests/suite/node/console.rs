@@ -1,11 +1,12 @@
 //! The web console: its files on a node, and its own tests in a browser (`web-console/tests`).
 
+use std::path::PathBuf;
 use std::process::Command;
 
 use tidegate_tests::http::{self, Request};
 use tidegate_tests::oracle::{node_folder, root};
 use tidegate_tests::process::binary;
-use tidegate_tests::skip::script_output;
+use tidegate_tests::skip::{script_output, skip};
 
 use crate::live::Site;
 
@@ -13,7 +14,7 @@ use crate::live::Site;
 /// small.
 #[test]
 fn files_are_served() {
-    let Some(_) = node_folder().unwrap() else { return };
+    let Some(_) = built_console() else { return };
     let site = Site::new(1);
     let get = |target: &str| http::get(site.node.address(), target).unwrap();
     assert_eq!(get("/console").header("location"), Some("console/"));
@@ -40,13 +41,25 @@ fn files_are_served() {
     assert_eq!(get("/console/assets/old.js").status, 404);
 }
 
-/// The sources have no type errors, and every page and action works in Chromium.
+/// The sources have no type errors, and the main action of each page works in Chromium.
 #[test]
 fn pages_work_in_a_browser() {
-    let Some(folder) = node_folder().unwrap() else { return };
+    run_browser_tests("--grep");
+}
+
+/// The other actions work too, and all views fit and are accessible in each layout.
+#[test]
+#[ignore = "make test-long"]
+fn all_actions_work_in_a_browser() {
+    run_browser_tests("--grep-invert");
+}
+
+/// `selection` is Playwright's option for the tests with the tag `@quick`, or for those without it.
+fn run_browser_tests(selection: &str) {
+    let Some(folder) = built_console() else { return };
     let path = format!("{}:{}", folder.join("bin").display(), std::env::var("PATH").unwrap());
     let mut script = Command::new(root().join("web-console/test.sh"));
-    script.env("PATH", path).env("TIDEGATE", binary().unwrap());
+    script.args([selection, "@quick"]).env("PATH", path).env("TIDEGATE", binary().unwrap());
     let Some(output) = script_output(&mut script).unwrap() else { return };
     assert!(
         output.status.success(),
@@ -54,4 +67,14 @@ fn pages_work_in_a_browser() {
         String::from_utf8_lossy(&output.stdout),
         String::from_utf8_lossy(&output.stderr)
     );
+}
+
+/// The folder of Node.js, if the console was built. Otherwise the test is reported as skipped.
+fn built_console() -> Option<PathBuf> {
+    let folder = node_folder().unwrap()?;
+    if !root().join("web-console/dist/.sources").exists() {
+        skip("the console is not built; `make` builds it");
+        return None;
+    }
+    Some(folder)
 }

@@ -72,6 +72,7 @@ async fn keys_write_once() {
 
 /// The same holds for streams of lines, raw values and stored batches.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-long"]
 async fn keys_write_once_in_every_format() {
     requests(Mode::Key(Form::Ndjson), 300).await;
     requests(Mode::Key(Form::Raw), 400).await;
@@ -95,6 +96,7 @@ async fn the_producer_writes_once() {
 
 /// Without a key or sequence, the same network causes duplicates or a wrong order, and the checker finds them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-long"]
 async fn without_protection_records_are_duplicated() {
     let requests =
         [Mode::Key(Form::Json), Mode::Sequence].map(|mode| Work::Requests { mode, count: 800, is_protected: false });

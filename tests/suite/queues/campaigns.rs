@@ -11,6 +11,7 @@ fn no_worker_sees_an_anomaly() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn killed_workers_do_each_flight_in_order() {
     let plan = flights::Plan { workers: 5, kill_every: Duration::from_millis(500), seed: 1 };
     flights::run(plan, &tidegate_tests::flights::sample().unwrap()).unwrap();

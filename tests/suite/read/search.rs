@@ -100,6 +100,7 @@ fn searches_miss_nothing() {
 
 /// A search whose time is over says so, and the next request goes on there.
 #[test]
+#[ignore = "make test-long"]
 fn slow_searches_report_their_progress() {
     let site = Site::new(2);
     site.produce((0..1_500).map(|n| json!({"partition": n % 2, "value": {"n": n, "list": vec![1; 70]}})));

@@ -52,6 +52,7 @@ fn await_memory(address: SocketAddr, target: &str) {
 /// Forty clients request values that are small on disk and huge when decompressed, in every format, and do not read
 /// them. The node stays within its memory limit, refuses what exceeds it, and works normally when the clients are gone.
 #[test]
+#[ignore = "make test-long"]
 fn clients_that_do_not_read_cannot_fill_memory() {
     let data = tempfile::tempdir().unwrap();
     // The allocator returns freed memory at once, so that the test sees what the node uses.

@@ -178,6 +178,7 @@ fn batches_are_sent_by_sendfile() {
 /// All kinds of requests get the bytes of the files or none, and never the placeholders that stand for them inside the
 /// node.
 #[tokio::test]
+#[ignore = "make test-long"]
 async fn placeholders_are_never_sent() {
     let node = Node::filled();
     let address = node.process.address();
@@ -253,6 +254,7 @@ fn responses_survive_a_trim() {
 /// A reader gets the exact bytes of many small segments, half of them not in the page cache, beside a client that
 /// hardly reads, and while all records are deleted. The slow client gets them as well.
 #[test]
+#[ignore = "make test-long"]
 fn cold_segments_are_read_during_a_trim() {
     let node = Node::with_segments(1 << 20);
     let stored = node.stored();

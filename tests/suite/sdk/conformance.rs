@@ -170,6 +170,7 @@ fn judge(nodes: &Nodes, driver: &Driver) {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn each_client_writes_once_and_skips_nothing() {
     let mut nodes = Nodes::new(3).unwrap();
     nodes.start_with_accounts().unwrap();

@@ -32,6 +32,7 @@ fn programs(package: &Path, fence: &str, node: &Process, folder: &Path) -> Vec<P
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn python() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
@@ -51,6 +52,7 @@ fn python() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn typescript() {
     let Some(tools) = node_folder().unwrap() else { return };
     let folder = tempfile::tempdir().unwrap();

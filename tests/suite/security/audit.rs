@@ -87,6 +87,7 @@ fn events_outlive_their_node() {
 
 /// A full outbox refuses no change. The further events wait in the memory of their node.
 #[test]
+#[ignore = "make test-long"]
 fn a_full_outbox_blocks_no_change() {
     const CHANGES: usize = 17;
     let (mut nodes, [admin, _]) = without_audit_topic();

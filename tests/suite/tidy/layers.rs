@@ -6,7 +6,8 @@ use std::fs;
 use super::crates::module_files;
 use super::{assert_none, imports, is_test, root, sources};
 
-const LAYERED: [&str; 5] = ["api/src/", "api/kafka/src/", "api/listener/src/", "cluster/src/", "storage/src/"];
+const LAYERED: [&str; 6] =
+    ["api/src/", "api/kafka/src/", "api/listener/src/", "cluster/controller/src/", "cluster/src/", "storage/src/"];
 
 /// The modules in the tree below the line that begins with `folder`. Their lines are indented by two spaces, and two
 /// more spaces begin a description.

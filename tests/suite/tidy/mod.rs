@@ -20,25 +20,46 @@ use size::{FILE_LINES, FUNCTION_LINES, LINE_COLUMNS, folder_complaints, large, r
 use source::Code;
 
 /// The folder of each crate, and which others it may use. A crate is called after the last part of its folder.
-const CRATES: [(&str, &[&str]); 11] = [
+const CRATES: [(&str, &[&str]); 15] = [
     ("types", &[]),
     ("storage", &["types"]),
     ("cluster", &["storage", "types"]),
+    ("cluster/controller", &["cluster", "storage", "types"]),
     ("api/listener", &["cluster", "types"]),
     ("api/kafka", &["listener", "cluster", "types"]),
     ("api", &["listener", "cluster", "types"]),
+    ("api/admin", &["api", "listener", "cluster", "types"]),
     ("client", &["types"]),
-    ("client/cli", &["client", "types"]),
-    ("server", &["api", "kafka", "cluster", "storage", "cli", "client", "types"]),
-    ("tests", &["server", "api", "cluster", "storage", "client", "types"]),
+    ("client/transfer", &["client", "types"]),
+    ("client/cli", &["transfer", "client", "types"]),
+    ("server/allocator", &[]),
+    (
+        "server",
+        &[
+            "allocator",
+            "admin",
+            "api",
+            "kafka",
+            "controller",
+            "cluster",
+            "storage",
+            "cli",
+            "transfer",
+            "client",
+            "types",
+        ],
+    ),
+    ("tests", &["server", "admin", "api", "controller", "cluster", "storage", "client", "types"]),
     ("tests/benches", &["tests", "client", "types"]),
 ];
 
 /// External crates that a crate must not use.
-const FORBIDDEN_DEPENDENCIES: [(&str, &[&str]); 7] = [
+const FORBIDDEN_DEPENDENCIES: [(&str, &[&str]); 9] = [
     ("types", &["tokio", "axum", "hyper", "rocksdb", "openraft", "serde_json"]),
     ("storage", &["tokio", "axum", "hyper", "openraft", "reqwest"]),
-    ("cluster", &["axum", "hyper", "rocksdb", "reqwest", "utoipa"]),
+    ("cluster", &["axum", "hyper", "rocksdb", "openraft", "reqwest", "utoipa"]),
+    ("cluster/controller", &["axum", "hyper", "rocksdb", "reqwest", "utoipa"]),
+    ("api/admin", &["rocksdb", "openraft"]),
     ("api/listener", &["hyper", "utoipa", "rocksdb", "openraft"]),
     ("api/kafka", &["axum", "hyper", "utoipa", "rocksdb", "openraft"]),
     ("api", &["rocksdb", "openraft"]),
@@ -56,11 +77,16 @@ const RESTRICTED_NAMES: [(&str, &[&str], &str); 8] = [
             "server/src/config/source.rs",
             "server/src/telemetry/process.rs",
             "client/cli/",
+            "client/transfer/",
             "tests/",
         ],
         "files are accessed only through `storage::io`",
     ),
-    ("OpenOptions", &["storage/src/io/", "client/cli/", "tests/"], "files are accessed only through `storage::io`"),
+    (
+        "OpenOptions",
+        &["storage/src/io/", "client/cli/", "client/transfer/", "tests/"],
+        "files are accessed only through `storage::io`",
+    ),
     ("SystemTime::now", &["types/src/time/mod.rs"], "time is passed as an argument"),
     ("StatusCode", &["api/", "client/", "tests/"], "only the API and the client know HTTP"),
     ("debug_assert!", &[], "no build profile compiles it"),

@@ -31,7 +31,7 @@ fn the_summary_tells_passed_failed_and_skipped_apart() {
     let suite = suite.to_str().unwrap();
 
     let skipped = format!(
-        "skipped suite {IGNORED}: needs Kafka's jars: make test-outside\nskipped suite {LACKS}: TIDEGATE_NODEJS=none\n\
+        "skipped suite {LACKS}: TIDEGATE_NODEJS=none\nskipped 1 of `make test-outside`\n\
          1 passed, 0 failed, 2 skipped\n"
     );
     for (command, passes, end) in [

@@ -12,6 +12,7 @@ fn no_reader_sees_an_anomaly() {
 
 /// Each transfer is booked once on both sides, although workers and a node are killed and answers are lost.
 #[test]
+#[ignore = "make test-long"]
 fn a_bank_books_each_transfer_once() {
     bank::run(bank::Plan { worker_kills: 5, node_kills: 1, seed: 1 }, &flights::sample().unwrap()).unwrap();
 }

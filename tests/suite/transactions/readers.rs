@@ -423,6 +423,7 @@ fn scattered_batches_are_sent_from_memory() {
 /// Status 404 says that the offset will never have a record. About one round in 2,000 meets the moment in which the
 /// record becomes readable.
 #[test]
+#[ignore = "make test-long"]
 fn a_record_that_arrives_during_its_read_is_not_called_missing() {
     let (_data, node, _) = start(&[]);
     let address = node.address();

@@ -1,6 +1,5 @@
 //! The routes of consumer groups.
 
-pub(super) mod admin;
 mod members;
 mod offsets;
 
@@ -9,5 +8,5 @@ use utoipa_axum::router::OpenApiRouter;
 use crate::state::ApiState;
 
 pub(super) fn router() -> OpenApiRouter<ApiState> {
-    OpenApiRouter::new().merge(members::router()).merge(admin::router()).merge(offsets::router())
+    OpenApiRouter::new().merge(members::router()).merge(offsets::router())
 }

@@ -4,7 +4,6 @@ mod batches;
 mod kafka_rest;
 mod line_form;
 mod lines;
-mod producers;
 mod progress;
 pub(super) mod raw;
 pub(super) mod records;
@@ -21,7 +20,6 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
         .merge(records::router())
         .merge(raw::router())
         .merge(batches::router())
-        .merge(producers::router())
         .merge(lines::router())
         .merge(values::router())
         .merge(kafka_rest::router())

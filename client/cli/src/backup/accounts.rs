@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use clap::ValueHint;
 use tidegate_client::backup::AccountExport;
 use tidegate_client::{Client, Error};
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::terminal::output::Output;
 
 use super::folder::{Folder, read_key};
 use super::manifest::{AccountsFile, Backup};
 use super::retry::RetryLimit;
 use super::seal::Key;
-use crate::failure::Failure;
-use crate::terminal::output::Output;
 
 /// What happens to the accounts.
 #[derive(Debug, clap::Args)]

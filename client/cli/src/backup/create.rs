@@ -15,6 +15,9 @@ use std::time::Duration;
 use serde::Serialize;
 use tidegate_client::backup::{HistoryPartition, TopicHistory};
 use tidegate_client::{Client, PartitionDescription, TopicDescription, TopicSummary};
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::record::progress::Progress;
+use tidegate_transfer::terminal::output::{Field, Output, styled_table};
 use tidegate_types::time::SystemClock;
 use tidegate_types::{Clock, ErrorCode};
 use tokio::time::{Instant, sleep};
@@ -27,10 +30,7 @@ use super::retry::{RetryLimit, unless};
 use super::seal::Key;
 use super::selection::{brokers, matching};
 use super::{groups, history, queues};
-use crate::failure::Failure;
 use crate::invocation::Invocation;
-use crate::record::progress::Progress;
-use crate::terminal::output::{Field, Output, styled_table};
 
 /// The pause between two looks at a topic with an open transaction.
 const OPEN_PAUSE: Duration = Duration::from_millis(100);

@@ -12,6 +12,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use tidegate_client::{Client, Error, Fetch, OffsetQuery, PartitionDescription, TopicDescription};
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::record::progress::Progress;
 use tidegate_types::batch::COPIED_OFFSETS_MAX;
 use tidegate_types::{ErrorCode, Offset, StoredBatch};
 
@@ -19,8 +21,6 @@ use super::folder::{Folder, Writer};
 use super::history;
 use super::manifest::{Backup, PartitionBackup, TopicBackup, partition_name};
 use super::retry::RetryLimit;
-use crate::failure::Failure;
-use crate::record::progress::Progress;
 
 /// The size at which a file is finished. After an interrupted run, at most this much is read again.
 const FILE_BYTES: u64 = 256 << 20;

@@ -1,18 +1,17 @@
 //! The files of a backup. They are readable by their owner only, and are synced before they get their final names.
 
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
-use std::hash::Hasher;
 use std::io::{BufReader, BufWriter, ErrorKind, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
+use tidegate_transfer::checksum::Checksum;
+use tidegate_transfer::failure::Failure;
 use tidegate_types::limits::BATCH_HEADER_BYTES;
 use tidegate_types::{BatchHeader, StoredBatch};
-use twox_hash::XxHash3_64;
 
 use super::manifest::{AccountsFile, Backup, BatchFile, PartitionBackup, file_name, hex, is_file_name};
 use super::seal::{KEY_BYTES_MAX, Key};
-use crate::failure::Failure;
 
 /// The manifest of the last finished run.
 const FINISHED: &str = "backup.json";
@@ -158,7 +157,7 @@ impl Folder {
 
     /// Stores encrypted accounts. Returns their hash.
     pub(super) fn write_accounts(&self, sealed: &[u8]) -> Result<String, Failure> {
-        let xxh3 = hex(XxHash3_64::oneshot(sealed));
+        let xxh3 = hex(Checksum::of(sealed));
         self.write(&accounts_name(&xxh3), sealed)?;
         Ok(xxh3)
     }
@@ -170,7 +169,7 @@ impl Folder {
     pub(super) fn read_accounts(&self, file: &AccountsFile) -> Result<Vec<u8>, Failure> {
         let path = self.path.join(accounts_name(&file.xxh3));
         let reason = match fs::read(&path) {
-            Ok(sealed) if hex(XxHash3_64::oneshot(&sealed)) == file.xxh3 => return Ok(sealed),
+            Ok(sealed) if hex(Checksum::of(&sealed)) == file.xxh3 => return Ok(sealed),
             Ok(_) => "its checksum does not match".to_owned(),
             Err(error) => error.to_string(),
         };
@@ -240,7 +239,7 @@ impl Folder {
         let found = BatchFile { name: file_name(base, is_in_use), base_offset: base, ..BatchFile::default() };
         let temporary = directory.join(format!("{}.{PART}", found.name));
         let file = BufWriter::with_capacity(BUFFER_BYTES, create(&temporary)?);
-        Ok(Writer { directory, temporary, file, found, hash: XxHash3_64::new() })
+        Ok(Writer { directory, temporary, file, found, hash: Checksum::default() })
     }
 
     /// Opens a file of batches.
@@ -252,7 +251,7 @@ impl Folder {
         let file = File::open(&path).map_err(|error| error.to_string())?;
         Ok(Reader {
             file: BufReader::with_capacity(BUFFER_BYTES, file),
-            hash: XxHash3_64::new(),
+            hash: Checksum::default(),
             bytes: 0,
             is_over: false,
         })
@@ -265,7 +264,7 @@ pub(super) struct Writer {
     temporary: PathBuf,
     file: BufWriter<File>,
     found: BatchFile,
-    hash: XxHash3_64,
+    hash: Checksum,
 }
 
 impl Writer {
@@ -311,7 +310,7 @@ impl Drop for Writer {
 /// Reads batches one by one. An error ends the iterator.
 pub(super) struct Reader {
     file: BufReader<File>,
-    hash: XxHash3_64,
+    hash: Checksum,
     bytes: u64,
     is_over: bool,
 }

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tidegate_client::Client;
 use tidegate_client::backup::SavedOffset;
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::terminal::output::Output;
 use tidegate_types::ErrorCode;
 
 use super::manifest::{GroupOffsets, OffsetBackup, TopicBackup};
 use super::retry::{RetryLimit, unless};
-use crate::failure::Failure;
-use crate::terminal::output::Output;
 
 /// Groups that are read or written at the same time.
 const CALLS_MAX: usize = 16;

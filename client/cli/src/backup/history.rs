@@ -2,10 +2,10 @@
 
 use tidegate_client::Client;
 use tidegate_client::backup::{HistoryHole, HistoryLog, HistoryPartition, RemovedRecords, TopicHistory};
+use tidegate_transfer::failure::Failure;
 
 use super::manifest::{PartitionBackup, TopicBackup};
 use super::retry::RetryLimit;
-use crate::failure::Failure;
 
 /// A node takes twice as many, because retention can also overtake a run.
 const HOLES_MAX: usize = 20_000;

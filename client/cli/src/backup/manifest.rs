@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tidegate_client::backup::TopicHistory;
 use tidegate_client::queue::{QueuePosition, QueueSettings};
+use tidegate_transfer::checksum::Checksum;
 use tidegate_types::{Offset, TopicName};
-use twox_hash::XxHash3_64;
 
 const FORMAT: &str = "tidegate-backup";
 /// The lower versions were those of development builds.
@@ -185,7 +185,7 @@ impl Backup {
     /// None in practice.
     pub(super) fn to_text(&self) -> serde_json::Result<String> {
         let backup = RawValue::from_string(serde_json::to_string_pretty(self)?)?;
-        let xxh3 = hex(XxHash3_64::oneshot(backup.get().as_bytes()));
+        let xxh3 = hex(Checksum::of(backup.get().as_bytes()));
         let mut text = serde_json::to_string_pretty(&Envelope {
             format: FORMAT.to_owned(),
             version: VERSION,
@@ -217,7 +217,7 @@ impl Backup {
             return Err(format!("the backup has format version {version}, and this program reads version {VERSION}"));
         }
         let envelope: Envelope<'_> = serde_json::from_str(text).map_err(|error| format!("it is damaged: {error}"))?;
-        if envelope.xxh3 != hex(XxHash3_64::oneshot(envelope.backup.get().as_bytes())) {
+        if envelope.xxh3 != hex(Checksum::of(envelope.backup.get().as_bytes())) {
             return Err("it is damaged: its checksum does not match".to_owned());
         }
         let backup: Self =

@@ -27,9 +27,9 @@ use std::path::PathBuf;
 
 use clap::ValueHint;
 use clap_complete::ArgValueCompleter;
+use tidegate_transfer::failure::Failure;
 
 use self::accounts::AccountOptions;
-use crate::failure::Failure;
 use crate::invocation::Invocation;
 use crate::syntax::topic_name;
 

@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 
 use tidegate_client::Client;
 use tidegate_client::queue::{OffsetRange, Queue, QueuePosition, QueueSeek, QueueSettings, QueueTotals};
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::terminal::output::Output;
 use tidegate_types::ErrorCode;
 
 use super::manifest::{Backup, Openness, QueueBackup};
 use super::retry::{RetryLimit, unless};
-use crate::failure::Failure;
-use crate::terminal::output::Output;
 
 /// All queues that the caller may describe.
 pub(super) async fn read(client: &Client, retry: RetryLimit<'_>) -> Result<BTreeMap<String, QueueBackup>, Failure> {

@@ -10,6 +10,9 @@ use std::path::Path;
 use serde::Serialize;
 use tidegate_client::backup::AccountExport;
 use tidegate_client::{Client, ClusterDescription, NewTopic, TopicDescription};
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::record::progress::Progress;
+use tidegate_transfer::terminal::output::{Field, Output, styled_table};
 use tidegate_types::ErrorCode;
 
 use super::accounts::{self, AccountOptions};
@@ -21,10 +24,7 @@ use super::retry::{RetryLimit, unless};
 use super::selection::{brokers, matching};
 use super::upload::{Target, Upload};
 use super::{history, verify};
-use crate::failure::Failure;
 use crate::invocation::Invocation;
-use crate::record::progress::Progress;
-use crate::terminal::output::{Field, Output, styled_table};
 
 const NEVER_SAVED: &str =
     "a backup has no members of groups, producer names, idempotency keys, audit events or configs of nodes";

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use tidegate_client::Error;
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::terminal::output::Output;
 use tidegate_types::ErrorCode;
 use tokio::time::Instant;
 
-use crate::failure::Failure;
 use crate::invocation::Invocation;
-use crate::terminal::output::Output;
 
 /// How long a failing call is repeated without `--timeout`.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);

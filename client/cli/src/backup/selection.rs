@@ -1,8 +1,7 @@
 //! The topics that the patterns on the command line select, and the nodes that can store them.
 
 use tidegate_client::ClusterDescription;
-
-use crate::failure::Failure;
+use tidegate_transfer::failure::Failure;
 
 /// Returns the names that match any of `patterns`, sorted; all names if there are no patterns. `place` says where the
 /// names come from.

@@ -3,14 +3,14 @@
 
 use bytes::{Bytes, BytesMut};
 use tidegate_client::{Client, Error, Fetch, StartPosition, TopicDescription};
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::record::progress::Progress;
 use tidegate_types::batch::COPIED_OFFSETS_MAX;
 use tidegate_types::{ErrorCode, Offset, StoredBatch};
 
 use super::folder::Folder;
 use super::manifest::{PartitionBackup, TopicBackup, partition_name};
 use super::retry::RetryLimit;
-use crate::failure::Failure;
-use crate::record::progress::Progress;
 
 /// The size of a request, unless a single batch is larger.
 const REQUEST_BYTES: usize = 4 << 20;

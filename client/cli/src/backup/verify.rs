@@ -4,13 +4,13 @@
 use std::path::Path;
 
 use serde::Serialize;
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::terminal::numbers::count;
+use tidegate_transfer::terminal::output::{Output, table};
 
 use super::accounts;
 use super::folder::{Folder, read_key};
 use super::manifest::{Backup, BatchFile, PartitionBackup};
-use crate::failure::Failure;
-use crate::terminal::numbers::count;
-use crate::terminal::output::{Output, table};
 
 /// A damaged file.
 #[derive(Debug, Serialize)]

@@ -5,19 +5,16 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use serde::Serialize;
-use tidegate_client::Acks;
+use tidegate_transfer::bench::payload::{VALUE_BYTES_MIN, ValueShape};
+use tidegate_transfer::bench::produce::AcksName;
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::syntax::time::parse_positive_duration;
 use tidegate_types::{Codec, Limits};
-
-use crate::failure::Failure;
-use crate::syntax::time::parse_positive_duration;
 
 /// The duration of a run without `--duration` and `--records`.
 const DURATION_DEFAULT: Duration = Duration::from_secs(5);
 /// The most concurrent requests of all connections.
 const IN_FLIGHT_MAX: usize = 4096;
-/// The smallest value: a JSON object with its stamp.
-pub(crate) const VALUE_BYTES_MIN: usize = 31;
-
 /// The arguments of all benchmarks.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Load {
@@ -75,53 +72,6 @@ pub(crate) struct Load {
     /// Also write the result to this file, as JSON
     #[arg(long, value_name = "FILE")]
     pub(crate) result: Option<PathBuf>,
-}
-
-/// What records are sent or fetched as.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum ValueShape {
-    /// A JSON object with records
-    Json,
-    /// One JSON record on each line
-    Ndjson,
-    /// The body is the value of one record
-    Raw,
-    /// Record batches as they are stored
-    Batches,
-}
-
-/// When a produce is answered.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum AcksName {
-    /// When the topic's durability holds
-    All,
-    /// When the leader has written the records
-    Leader,
-    /// Without waiting for the write. There are no offsets, so the records are not checked
-    None,
-}
-
-impl From<AcksName> for Acks {
-    fn from(name: AcksName) -> Self {
-        match name {
-            AcksName::All => Self::All,
-            AcksName::Leader => Self::Leader,
-            AcksName::None => Self::None,
-        }
-    }
-}
-
-impl AcksName {
-    /// Returns the query of a produce request.
-    pub(crate) const fn query(self) -> &'static str {
-        match self {
-            Self::All => "",
-            Self::Leader => "?acks=leader",
-            Self::None => "?acks=none",
-        }
-    }
 }
 
 /// What an acknowledgement covers.

@@ -5,9 +5,8 @@ use std::io::{Read, Write};
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
-
-use super::integrity::{ALGORITHM, Digests, PartitionDigest};
-use crate::failure::Failure;
+use tidegate_transfer::bench::integrity::{ALGORITHM, Digests, PartitionDigest};
+use tidegate_transfer::failure::Failure;
 
 /// The limit for a result. It is larger than any valid one.
 const BYTES_MAX: u64 = 64 << 20;

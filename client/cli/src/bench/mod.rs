@@ -12,33 +12,19 @@
 //! | module | subject |
 //! |---|---|
 //! | [`arguments`] | the flags |
-//! | [`payload`] | request bodies, which are built before the run |
-//! | [`connection`], [`page`] | one request and its response |
-//! | [`schedule`] | the times of requests |
-//! | [`produce`], [`consume`], [`workers`] | tasks that send and fetch |
-//! | [`run`](mod@run) | a complete run with its topic |
-//! | [`integrity`] | comparing acknowledged with stored records |
-//! | [`tally`], [`meter`], [`outcome`], [`file`](mod@file) | counters, CPU time, the result and its file |
+//! | [`run`](mod@run) | a complete run with its topic; its requests are in [`tidegate_transfer::bench`] |
+//! | [`meter`], [`outcome`], [`file`](mod@file) | CPU time, the result and its file |
 
 mod arguments;
-mod connection;
-mod consume;
 mod file;
-mod integrity;
 mod meter;
 mod outcome;
-mod page;
-mod payload;
-mod produce;
-mod progress;
 pub(crate) mod run;
-mod schedule;
-mod tally;
-mod workers;
 
 use std::path::PathBuf;
 
-use crate::failure::Failure;
+use tidegate_transfer::failure::Failure;
+
 use crate::invocation::Invocation;
 use arguments::Load;
 

@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use serde::Serialize;
+use tidegate_transfer::bench::integrity::{ALGORITHM, Digests, PartitionDigest};
+use tidegate_transfer::bench::payload::ValueShape;
+use tidegate_transfer::bench::produce::AcksName;
+use tidegate_transfer::bench::tally::Counts;
 
-use super::arguments::{AcksName, DurabilityName, Load, ValueShape, codec_name};
-use super::integrity::{ALGORITHM, Digests, PartitionDigest};
-use super::tally::Counts;
+use super::arguments::{DurabilityName, Load, codec_name};
 
 #[derive(Debug, Serialize)]
 pub(crate) struct Outcome {

@@ -6,26 +6,28 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tidegate_client::{Client, Error, NewTopic};
+use tidegate_transfer::bench::connection::{Connection, Node};
+use tidegate_transfer::bench::consume::{ConsumeMode, Consumed, Consuming, read_back};
+use tidegate_transfer::bench::integrity::Digests;
+use tidegate_transfer::bench::page::Pages;
+use tidegate_transfer::bench::payload::Shape;
+use tidegate_transfer::bench::payload::{BodyFlags, ValueShape};
+use tidegate_transfer::bench::produce::AcksName;
+use tidegate_transfer::bench::produce::{Produced, Producing, Source, Target};
+use tidegate_transfer::bench::progress::Progress;
+use tidegate_transfer::bench::schedule::Schedule;
+use tidegate_transfer::bench::tally::Tally;
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::signals::{Signals, StopSignal};
 use tidegate_types::Clock;
 use tidegate_types::time::SystemClock;
 use tokio::sync::watch;
 
-use super::arguments::{AcksName, Load, ValueShape};
-use super::connection::{Connection, Node};
-use super::consume::{ConsumeMode, Consumed, Consuming, read_back};
+use super::arguments::Load;
 use super::file;
-use super::integrity::Digests;
 use super::meter::{Meter, Used};
 use super::outcome::{Integrity, Outcome, Settings, Verdict};
-use super::page::Pages;
-use super::payload::Shape;
-use super::produce::{Produced, Producing, Source, Target};
-use super::progress::Progress;
-use super::schedule::Schedule;
-use super::tally::Tally;
-use crate::failure::Failure;
 use crate::invocation::Invocation;
-use crate::signals::{Signals, StopSignal};
 
 /// The time limit of a request.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
@@ -198,7 +200,10 @@ fn conclude(
 
 impl Bench<'_> {
     fn shape(&self) -> Shape {
-        Shape::new(self.load, SystemClock::new().wall().millis())
+        let Load { form, codec, record_bytes, compressible, .. } = *self.load;
+        let records_per_request = self.load.records_per_request();
+        let flags = BodyFlags { form, codec, record_bytes, records_per_request, compressible };
+        Shape::new(flags, SystemClock::new().wall().millis())
     }
 
     fn senders(&self) -> Vec<Connection> {

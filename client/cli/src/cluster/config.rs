@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use clap_complete::ArgValueCompleter;
 use tidegate_client::Client;
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::terminal::output::{Format, Output};
 use tidegate_types::{cluster_config, topic_config};
 
-use crate::failure::Failure;
 use crate::invocation::Invocation;
 use crate::syntax::config_keys::{self, key_value};
-use crate::terminal::output::{Format, Output};
 use crate::topic::{cluster_plan, configs_text};
 
 /// The subcommands of `cluster config`.

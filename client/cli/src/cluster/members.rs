@@ -2,9 +2,8 @@
 
 use serde_json::json;
 use tidegate_client::{Client, NodeVersions, UpgradePlan};
-
-use crate::failure::Failure;
-use crate::terminal::output::{Field, Look, Output, styled_table};
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::terminal::output::{Field, Look, Output, styled_table};
 
 /// The subcommands of `cluster` that change nodes.
 #[derive(Debug, clap::Subcommand)]

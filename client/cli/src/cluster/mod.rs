@@ -8,16 +8,16 @@ use std::time::Duration;
 use clap::ArgAction;
 use serde::Serialize;
 use tidegate_client::{Client, ClusterDescription, Error, Fault};
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::syntax::time::{self, parse_positive_duration};
+use tidegate_transfer::terminal::output::{CellColor, Look, Output, paint};
 use tidegate_types::Clock;
 use tidegate_types::time::SystemClock;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
-use crate::failure::Failure;
 use crate::invocation::Invocation;
 use crate::node_table::nodes_table;
 use crate::rebalance::{self, LeavingArguments, RebalanceArguments};
-use crate::syntax::time::{self, parse_positive_duration};
-use crate::terminal::output::{CellColor, Look, Output, paint};
 
 /// The subcommands of `cluster`.
 #[derive(Debug, clap::Subcommand)]

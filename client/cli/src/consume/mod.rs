@@ -6,17 +6,17 @@ use std::io::IsTerminal;
 
 use bytes::Bytes;
 use clap_complete::ArgValueCompleter;
-use futures_util::FutureExt;
+use tidegate_transfer::consume::{Reading, copy};
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::record::position::PositionArgument;
+use tidegate_transfer::record::read::{ReadOptions, Reader, known, spans};
+use tidegate_transfer::record::show::{Show, record_format};
+use tidegate_transfer::record::span::Range;
+use tidegate_transfer::record::template::Template;
+use tidegate_transfer::record::{parse_partition, parse_records};
 use tidegate_types::time::{Clock, SystemClock};
 
-use crate::failure::Failure;
 use crate::invocation::Invocation;
-use crate::record::position::PositionArgument;
-use crate::record::read::{Event, ReadOptions, Reader, known, spans};
-use crate::record::show::{Show, record_format};
-use crate::record::span::Range;
-use crate::record::template::Template;
-use crate::record::{parse_partition, parse_records};
 use crate::syntax::topic_name;
 
 const EXAMPLES: &str = "\
@@ -76,7 +76,7 @@ pub(crate) fn run(arguments: &Arguments, invocation: &Invocation) -> Result<(), 
     if let Some(group) = &arguments.group {
         let Arguments { topic, from, follow, limit, .. } = arguments;
         let filter = arguments.filter.as_deref();
-        let reading = group::Reading { group, topic, filter, from: *from, follow: *follow, limit: *limit };
+        let reading = Reading { group, topic, filter, from: *from, follow: *follow, limit: *limit };
         // A slow reader of the output blocks this thread, and the member's heartbeats have to go on.
         return invocation.block_on_with_worker(async {
             let result = group::consume(&reading, invocation, &mut show).await;
@@ -127,7 +127,7 @@ async fn consume(arguments: &Arguments, invocation: &Invocation, show: &mut Show
         ..ReadOptions::of(&topic)
     };
     let mut reader = Reader::open(&client, &topic.name, &spans, options).await?;
-    copy(&mut reader, invocation, show, arguments.limit).await?;
+    copy(&mut reader, &invocation.output, show, arguments.limit).await?;
     // Programs do not need the note.
     if show.written() == 0 && arguments.limit != Some(0) && std::io::stderr().is_terminal() {
         let is_empty = known.iter().all(|partition| partition.earliest == partition.latest);
@@ -152,43 +152,4 @@ pub(crate) fn tip(words: &[&str], kind: clap::error::ErrorKind) -> Option<&'stat
         }
         _ => None,
     }
-}
-
-/// Writes the reader's records, `limit` at most. Flushes the output before it waits.
-pub(crate) async fn copy(
-    reader: &mut Reader,
-    invocation: &Invocation,
-    show: &mut Show<'_>,
-    limit: Option<u64>,
-) -> Result<(), Failure> {
-    let is_complete = |show: &Show<'_>| limit.is_some_and(|limit| show.written() >= limit);
-    let mut is_retrying = false;
-    while !is_complete(show) {
-        let event = match reader.next().now_or_never() {
-            Some(event) => event?,
-            None => {
-                show.flush()?;
-                reader.next().await?
-            }
-        };
-        match event {
-            None => break,
-            Some(Event::Page(page)) => {
-                is_retrying = false;
-                for record in &page.records {
-                    if is_complete(show) {
-                        break;
-                    }
-                    show.record(record)?;
-                }
-            }
-            Some(Event::Retry(reason)) => {
-                if !is_retrying {
-                    invocation.output.note(&format!("{reason}; trying again"));
-                }
-                is_retrying = true;
-            }
-        }
-    }
-    Ok(())
 }

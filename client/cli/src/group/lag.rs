@@ -6,14 +6,14 @@ use std::time::Duration;
 use clap::ArgAction;
 use serde::Serialize;
 use tidegate_client::GroupDescription;
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::syntax::time::{self, parse_positive_duration};
+use tidegate_transfer::terminal::numbers::{records, things};
 use tidegate_types::Clock;
 use tidegate_types::time::SystemClock;
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::failure::Failure;
 use crate::invocation::Invocation;
-use crate::syntax::time::{self, parse_positive_duration};
-use crate::terminal::numbers::{records, things};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  tidegate group lag billing\n  tidegate group lag billing -w --interval 10s")]

@@ -11,14 +11,14 @@ use serde::Serialize;
 use tidegate_client::{
     Client, GroupDescription, GroupMember, GroupOffset, GroupPartition, GroupReset, GroupSummary, OffsetQuery,
 };
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::record::position::PositionArgument;
+use tidegate_transfer::terminal::numbers::{records, things};
+use tidegate_transfer::terminal::output::{CellColor, Field, Look, Output, styled_table};
 use tidegate_types::Clock;
 use tidegate_types::time::SystemClock;
 
-use crate::failure::Failure;
 use crate::invocation::Invocation;
-use crate::record::position::PositionArgument;
-use crate::terminal::numbers::{records, things};
-use crate::terminal::output::{CellColor, Field, Look, Output, styled_table};
 
 /// The concurrent requests of `group list`.
 const LAGS_AT_ONCE: usize = 16;

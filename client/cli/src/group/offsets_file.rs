@@ -5,8 +5,7 @@ use std::io::Read as _;
 use std::path::Path;
 
 use tidegate_client::GroupPartition;
-
-use crate::failure::Failure;
+use tidegate_transfer::failure::Failure;
 
 /// A longer file is refused. It has room for a million partitions.
 const BYTES_MAX: u64 = 64 << 20;

@@ -11,8 +11,7 @@ use std::path::{Path, PathBuf};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use tidegate_client::{ClientBuilder, RequestHeaders, Secret, Token, TokenSource};
-
-use crate::failure::Failure;
+use tidegate_transfer::failure::Failure;
 
 /// A longer line or file holds no header, and no certificates.
 const FILE_BYTES_MAX: u64 = 4 << 20;

@@ -25,7 +25,7 @@ use tidegate_client::Secret;
 
 use super::access::Access;
 use crate::completion::candidates;
-use crate::failure::Failure;
+use tidegate_transfer::failure::Failure;
 use tidegate_types::suggest::nearest;
 
 /// A larger file is refused: it cannot be a list of contexts.

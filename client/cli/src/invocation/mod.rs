@@ -14,9 +14,9 @@ use tidegate_client::{Client, ClientBuilder, Error, Problem};
 
 use self::access::Access;
 use self::contexts_file::{Contexts, Destination};
-use crate::failure::advice;
-use crate::failure::{Failure, UNKNOWN_CALL, is_foreign};
-use crate::terminal::output::{Format, Output};
+use tidegate_transfer::failure::advice;
+use tidegate_transfer::failure::{Failure, UNKNOWN_CALL, is_foreign};
+use tidegate_transfer::terminal::output::{Format, Output};
 use tidegate_types::ErrorCode;
 use tidegate_types::suggest::nearest;
 

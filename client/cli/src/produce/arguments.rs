@@ -6,16 +6,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap_complete::ArgValueCompleter;
 use tidegate_client::{Acks, Header, NewRecord, Value};
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::record::feed::Source;
+use tidegate_transfer::record::input::{Additions, InputFormat};
+use tidegate_transfer::record::row::ColumnMapping;
+use tidegate_transfer::record::scan::Scan;
+use tidegate_transfer::record::template::Template;
+use tidegate_transfer::syntax::schedule::Schedule;
+use tidegate_transfer::syntax::time::parse_duration;
 use tidegate_types::Codec;
 
-use crate::failure::Failure;
-use crate::record::feed::Source;
-use crate::record::input::{Additions, InputFormat};
-use crate::record::row::ColumnMapping;
-use crate::record::scan::Scan;
-use crate::record::template::Template;
-use crate::syntax::schedule::Schedule;
-use crate::syntax::time::parse_duration;
 use crate::syntax::topic_name;
 
 const EXAMPLES: &str = "\

@@ -9,36 +9,30 @@
 //! | module | subject |
 //! |---|---|
 //! | [`arguments`] | the flags and their combinations |
-//! | [`input`] | the records to send |
-//! | [`sender`] | the client's producer, configured to write no duplicates |
-//! | [`transfer`] | sending records and processing deliveries |
-//! | [`outage_notice`] | when to report that the node does not answer |
 //! | [`report`] | the final message and the exit code |
 
 mod arguments;
-mod input;
-mod outage_notice;
 mod report;
-mod sender;
-mod transfer;
 
 use std::io::IsTerminal;
 use std::time::Instant;
 
 use tidegate_client::{Client, TopicDescription};
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::produce::input::Input;
+use tidegate_transfer::produce::sender::{SendOptions, Sender};
+use tidegate_transfer::produce::transfer::{PositionFormat, Transfer};
+use tidegate_transfer::record::feed;
+use tidegate_transfer::record::input::Bound;
+use tidegate_transfer::record::progress::Progress;
+use tidegate_transfer::record::read::require_partitions;
+use tidegate_transfer::signals::Signals;
+use tidegate_transfer::terminal::output::Format;
 
-use crate::failure::Failure;
 use crate::invocation::Invocation;
-use crate::record::progress::Progress;
-use crate::record::read::require_partitions;
-use crate::signals::Signals;
-use crate::terminal::output::Format;
 pub(crate) use arguments::Arguments;
 use arguments::Plan;
-use input::Input;
 use report::Report;
-use sender::Sender;
-use transfer::{PositionFormat, Transfer};
 
 pub(crate) fn run(arguments: &Arguments, invocation: &Invocation) -> Result<(), Failure> {
     let plan = arguments.plan()?;
@@ -62,14 +56,21 @@ async fn produce(
     topic: &TopicDescription,
     signals: &mut Signals,
 ) -> Result<(), Failure> {
-    let sender = Sender::start(arguments, client, topic, invocation.timeout())?;
+    let options = SendOptions {
+        acks: arguments.acks(),
+        codec: arguments.codec(),
+        batch_bytes: arguments.batch_bytes,
+        linger: arguments.linger,
+        try_for: arguments.try_for,
+    };
+    let sender = Sender::start(&options, client, topic, invocation.timeout())?;
     let is_typed = plan.only.is_none() && plan.is_stdin() && std::io::stdin().is_terminal();
     // Typed input cannot be read again from a later line.
     let can_resume = plan.only.is_none() && plan.form.is_by_lines() && !is_typed;
     if is_typed {
         invocation.output.note("type one record on each line; Ctrl-D ends the input");
     }
-    let (input, length) = Input::open(plan, arguments.from_line, topic)?;
+    let (input, length) = open_input(plan, arguments.from_line, topic)?;
     let positions = match invocation.output.format() {
         Format::Ndjson => PositionFormat::Json,
         Format::Table | Format::Wide | Format::Name if is_typed => PositionFormat::Text,
@@ -77,7 +78,7 @@ async fn produce(
     };
     let progress = Progress::new(length, !invocation.output.is_quiet() && !is_typed);
     let started = Instant::now();
-    let mut transfer = Transfer::new(invocation, sender, progress, positions);
+    let mut transfer = Transfer::new(&invocation.output, sender, progress, positions);
     let end = transfer.run(input, signals).await;
     let (deliveries, failed) = transfer.into_result();
     Report {
@@ -90,4 +91,22 @@ async fn produce(
         elapsed: started.elapsed(),
     }
     .finish(end)
+}
+
+/// Returns the records of the plan from the line `from_line` on, and the length of the input in bytes if it is known.
+fn open_input(mut plan: Plan, from_line: u64, topic: &TopicDescription) -> Result<(Input, Option<u64>), Failure> {
+    if let Some(record) = plan.only.take() {
+        return Ok((Input::Only(Some(Box::new(record))), Some(0)));
+    }
+
+    let source = plan.source()?;
+    let length = source.length();
+    let chunks = feed::start(source, plan.form, plan.additions, record_bound(topic), from_line)?;
+    Ok((Input::Chunks(chunks), length))
+}
+
+/// The largest record that the topic accepts.
+fn record_bound(topic: &TopicDescription) -> Bound {
+    let bytes = topic.config.get("max.message.bytes").and_then(|entry| entry.value.parse().ok());
+    Bound::of_batches(bytes.unwrap_or(tidegate_types::limits::BATCH_BYTES_DEFAULT))
 }

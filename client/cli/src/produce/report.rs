@@ -4,37 +4,13 @@ use std::time::Duration;
 
 use serde_json::Value;
 use tidegate_client::{Error, Problem, ProducerError};
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::produce::transfer::End;
+use tidegate_transfer::record::delivery_report::DeliveryReport;
+use tidegate_transfer::terminal::output::Format;
 use tidegate_types::{ErrorCode, SideEffects};
 
-use crate::failure::Failure;
 use crate::invocation::Invocation;
-use crate::record::delivery_report::DeliveryReport;
-use crate::record::split::InputError;
-use crate::signals::StopSignal;
-use crate::terminal::output::Format;
-
-/// Why `produce` ended.
-#[derive(Debug)]
-pub(super) enum End {
-    /// The whole input was sent.
-    Complete,
-    /// The input cannot be read from this line on.
-    BadInput(InputError),
-    /// The producer refused the record that begins at this line.
-    NotTaken(u64, ProducerError),
-    /// A record was not written.
-    Failed,
-    /// A signal arrived.
-    Stopped(StopSignal),
-    /// The positions cannot be written; the reason.
-    OutputFailed(String),
-}
-
-impl End {
-    pub(super) const fn is_stopped(&self) -> bool {
-        matches!(self, Self::Stopped(_))
-    }
-}
 
 pub(super) struct Report<'r> {
     pub(super) invocation: &'r Invocation,

@@ -7,13 +7,13 @@ mod work;
 use serde_json::json;
 use tidegate_client::Client;
 use tidegate_client::queue::{DeadLetters, Peek, Queue, QueueSeek, QueueSettings};
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::terminal::numbers::things;
+use tidegate_transfer::terminal::output::Output;
 
 use self::settings::{Settings, parse_start};
-use crate::failure::Failure;
 use crate::invocation::Invocation;
 use crate::security::words::safe;
-use crate::terminal::numbers::things;
-use crate::terminal::output::Output;
 
 /// The subcommands of `queue`.
 #[derive(Debug, clap::Subcommand)]

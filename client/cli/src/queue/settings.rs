@@ -2,11 +2,11 @@
 
 use clap_complete::ArgValueCompleter;
 use tidegate_client::queue::{Backoff, Push, QueueSeek, QueueSettings};
+use tidegate_transfer::record::position::PositionArgument;
+use tidegate_transfer::syntax::time::parse_long_duration;
 use tidegate_types::Clock as _;
 use tidegate_types::time::SystemClock;
 
-use crate::record::position::PositionArgument;
-use crate::syntax::time::parse_long_duration;
 use crate::syntax::topic_name;
 
 #[derive(Debug, clap::Args)]

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use tidegate_client::Record;
 use tidegate_client::queue::{LongKey, PeekedRecord, PushAttempt, Queue, QueueSettings, QueueStatus, QueueTotals};
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::syntax::time::{shown, took};
+use tidegate_transfer::terminal::numbers::count;
+use tidegate_transfer::terminal::output::{CellColor, Field, Format, Look, Output, paint, styled_table};
+use tidegate_transfer::terminal::screen::{cut, visible};
 use tidegate_types::amount;
 
-use crate::failure::Failure;
 use crate::security::words::{listed, safe};
-use crate::syntax::time::{shown, took};
-use crate::terminal::numbers::count;
-use crate::terminal::output::{CellColor, Field, Format, Look, Output, paint, styled_table};
-use crate::terminal::screen::{cut, visible};
 
 /// The characters of a key or value in a table.
 const TEXT_WIDTH: usize = 40;

@@ -11,16 +11,16 @@ use std::time::Duration;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, waitid};
 use tidegate_client::queue::{Job, Verdict};
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::signals::Signals;
+use tidegate_transfer::syntax::time::parse_positive_duration;
+use tidegate_transfer::terminal::numbers::count;
+use tidegate_transfer::terminal::output::Output;
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
-use crate::failure::Failure;
 use crate::invocation::Invocation;
 use crate::security::words::safe;
-use crate::signals::Signals;
-use crate::syntax::time::parse_positive_duration;
-use crate::terminal::numbers::count;
-use crate::terminal::output::Output;
 
 /// The exit code for input that can never succeed: `EX_DATAERR` of sysexits.h.
 const EXIT_REJECT: i32 = 65;

@@ -3,11 +3,11 @@
 use tidegate_client::security::{
     Acl, AclChange, AclFilter, AclQuestion, AclTemplate, Grant, NamePattern, Operation, PatternType, Permission,
 };
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::terminal::output::{CellColor, Field, Look, paint, styled_table};
 
 use super::words::{Resource, api_name, operation, principal, resource_text, safe};
-use crate::failure::Failure;
 use crate::invocation::Invocation;
-use crate::terminal::output::{CellColor, Field, Look, paint, styled_table};
 
 /// The subcommands of `acl`.
 #[derive(Debug, clap::Subcommand)]

@@ -3,14 +3,14 @@
 use serde_json::json;
 use tidegate_client::Error;
 use tidegate_client::security::{Caller, CreatedToken, NewToken};
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::syntax::time::shown;
 use tidegate_types::ErrorCode;
 
 use super::prompt;
 use super::words::{end_text, lifetime, listed, safe, scope_text};
-use crate::failure::Failure;
 use crate::invocation::Invocation;
 use crate::invocation::contexts_file::{Contexts, Login};
-use crate::syntax::time::shown;
 
 /// The default lifetime of a login with a password: 12 hours.
 const LIFETIME_DEFAULT_MS: u64 = 12 * 3_600_000;

@@ -1,11 +1,11 @@
 //! `producer …`: the names that producers have bound.
 
 use tidegate_client::security::ProducerName;
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::terminal::output::{Field, Look, styled_table};
 
 use super::words::{principal, safe};
-use crate::failure::Failure;
 use crate::invocation::Invocation;
-use crate::terminal::output::{Field, Look, styled_table};
 
 /// The subcommands of `producer`.
 #[derive(Debug, clap::Subcommand)]

@@ -4,8 +4,7 @@ use std::io::{BufRead, IsTerminal, Read, Write};
 
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 use tidegate_client::Secret;
-
-use crate::failure::Failure;
+use tidegate_transfer::failure::Failure;
 
 /// A longer line is no password and no token.
 const LINE_BYTES_MAX: u64 = 64 << 10;

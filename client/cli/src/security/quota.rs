@@ -1,12 +1,12 @@
 //! `quota …`: limits for the requests of principals.
 
 use tidegate_client::security::{Quota, Rate, Usage};
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::terminal::output::{Field, Look, styled_table};
 
 use super::words::{principal, safe};
-use crate::failure::Failure;
 use crate::invocation::Invocation;
 use crate::syntax::size::parse_bytes;
-use crate::terminal::output::{Field, Look, styled_table};
 
 /// The subcommands of `quota`.
 #[derive(Debug, clap::Subcommand)]

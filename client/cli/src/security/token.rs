@@ -2,13 +2,13 @@
 
 use serde_json::json;
 use tidegate_client::security::{CreatedToken, NamePattern, NewToken, Operation, Scope, TokenInfo, WriteRule};
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::syntax::time::shown;
+use tidegate_transfer::terminal::output::{Field, Look, Output, styled_table};
 
 use super::quota::{RATE_COLUMNS, RateArguments, rate_fields};
 use super::words::{end_text, lifetime, listed, operation, principal, safe, scope_text};
-use crate::failure::Failure;
 use crate::invocation::Invocation;
-use crate::syntax::time::shown;
-use crate::terminal::output::{Field, Look, Output, styled_table};
 
 const CREATE_HELP: &str = "\
 Examples:

@@ -3,14 +3,14 @@
 use serde::Serialize;
 use tidegate_client::Client;
 use tidegate_client::security::{Acl, AclFilter, FailedLogins, TokenInfo, User, UserChange};
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::syntax::time::shown;
+use tidegate_transfer::terminal::output::{Field, Look, styled_table};
 
 use super::token::{TokenArguments, show_created};
 use super::words::{listed, safe};
 use super::{acl, prompt, token};
-use crate::failure::Failure;
 use crate::invocation::Invocation;
-use crate::syntax::time::shown;
-use crate::terminal::output::{Field, Look, styled_table};
 
 /// The subcommands of `user`.
 #[derive(Debug, clap::Subcommand)]

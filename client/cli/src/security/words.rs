@@ -2,9 +2,8 @@
 
 use serde::de::DeserializeOwned;
 use tidegate_client::security::{Acl, NamePattern, Operation, PatternType, ResourceType, Scope};
-
-use crate::syntax::time::{LONG_DURATION, parse_long_duration, shown};
-use crate::terminal::screen::visible;
+use tidegate_transfer::syntax::time::{LONG_DURATION, parse_long_duration, shown};
+use tidegate_transfer::terminal::screen::visible;
 
 /// Parses `User:NAME` or `Group:NAME`. A name alone is a user's.
 pub(super) fn principal(text: &str) -> Result<String, String> {

@@ -7,7 +7,7 @@ use tidegate_types::topic_config::ConfigType;
 use tidegate_types::{cluster_config, topic_config};
 
 use crate::completion::candidates;
-use crate::failure::Failure;
+use tidegate_transfer::failure::Failure;
 use tidegate_types::suggest::nearest;
 
 /// Splits `KEY=VALUE` at the first `=`.

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap_complete::ArgValueCompleter;
 use tidegate_client::{Client, Error, NewTopic, TopicChange, TopicDescription};
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::terminal::output::Output;
 use tidegate_types::{cluster_config, topic_config};
 
 use super::plan::{self, Plan};
-use crate::failure::Failure;
 use crate::syntax::config_keys::{self, key_value};
 use crate::syntax::topic_name::{self, TopicName};
-use crate::terminal::output::Output;
 
 #[derive(Debug, clap::Args)]
 #[command(

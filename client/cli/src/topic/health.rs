@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use clap_complete::ArgValueCompleter;
 use serde::Serialize;
 use tidegate_client::{Client, PartitionDescription, TopicDescription};
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::terminal::output::{CellColor, Field, Look, Output, styled_table};
 
 use super::list::{count, describe_all, number};
-use crate::failure::Failure;
 use crate::syntax::topic_name;
-use crate::terminal::output::{CellColor, Field, Look, Output, styled_table};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  tidegate topic health\n  tidegate topic health orders payments && deploy")]

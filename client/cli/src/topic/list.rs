@@ -6,15 +6,16 @@ use indicatif::{HumanBytes, HumanCount};
 use tidegate_client::{
     Client, ConfigEntry, Error, OffsetQuery, Offsets, PartitionDescription, TopicDescription, TopicSummary,
 };
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::record::position::PositionArgument;
+use tidegate_transfer::syntax::time;
+use tidegate_transfer::terminal::output::{CellColor, Field, Format, Look, Output, styled_table};
 use tidegate_types::time::SystemClock;
 use tidegate_types::{Clock, amount};
 
 use super::plan;
-use crate::failure::Failure;
-use crate::record::position::PositionArgument;
+use crate::syntax::config_keys;
 use crate::syntax::topic_name::{self, TopicName};
-use crate::syntax::{config_keys, time};
-use crate::terminal::output::{CellColor, Field, Format, Look, Output, styled_table};
 
 /// Concurrent calls, if a command needs one for each topic or partition.
 const CONCURRENT_CALLS: usize = 16;

@@ -13,7 +13,8 @@ mod trim;
 pub(crate) use list::configs_text;
 pub(crate) use plan::cluster as cluster_plan;
 
-use crate::failure::Failure;
+use tidegate_transfer::failure::Failure;
+
 use crate::invocation::Invocation;
 
 /// The subcommands of `topic`.

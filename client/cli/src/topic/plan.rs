@@ -7,10 +7,9 @@ use indicatif::HumanCount;
 use serde::Serialize;
 use serde_json::{Value, json};
 use tidegate_client::{ConfigEntry, NewTopic, TopicDescription};
+use tidegate_transfer::syntax::setting::{name, value};
+use tidegate_transfer::terminal::output::{CellColor, Field, Look, paint, styled_table};
 use tidegate_types::{amount, cluster_config, topic_config};
-
-use crate::syntax::setting::{name, value};
-use crate::terminal::output::{CellColor, Field, Look, paint, styled_table};
 
 /// The effect of a change on one topic or on the cluster.
 #[derive(Debug, Serialize)]

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use tidegate_client::{Client, Error, NewTopic, TopicDescription};
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::terminal::output::Output;
 use tidegate_types::{limits, topic_config};
 
 use super::change::{
@@ -10,9 +12,7 @@ use super::change::{
     defaults, show,
 };
 use super::plan;
-use crate::failure::Failure;
 use crate::syntax::config_keys;
-use crate::terminal::output::Output;
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -4,13 +4,13 @@ use std::str::FromStr;
 
 use serde::Serialize;
 use tidegate_client::{Client, OffsetQuery, TopicDescription};
+use tidegate_transfer::failure::Failure;
+use tidegate_transfer::record::position::PositionArgument;
+use tidegate_transfer::terminal::output::{CellColor, Field, Output, styled_table};
 use tidegate_types::Clock;
 use tidegate_types::time::SystemClock;
 
-use crate::failure::Failure;
-use crate::record::position::PositionArgument;
 use crate::syntax::topic_name::TopicName;
-use crate::terminal::output::{CellColor, Field, Output, styled_table};
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use serde_json::json;
+use tidegate_types::test_volume;
 use tidegate_types::{Codec, ProducerStamp, SideEffects, StoredBatches};
 
 use super::accumulator::{Accumulator, Sending};
@@ -301,12 +302,12 @@ fn result_of(delivery: &mut Delivery) -> Option<Result<RecordPosition, ProducerE
 /// clock do.
 #[test]
 fn once_and_in_order() {
-    const HISTORIES: u64 = 15_000;
+    let histories = test_volume(2_000, 15_000);
     let mut counts = Counts::default();
     let first =
         std::env::var("SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(|| fastrand::u64(..1 << 60));
     println!("SEED={first}");
-    for seed in first..first + HISTORIES {
+    for seed in first..first + histories {
         let run = std::panic::AssertUnwindSafe(|| {
             let mut world = World::new(seed, &mut counts);
             let steps = world.rng.u32(5..60);
@@ -328,5 +329,5 @@ fn once_and_in_order() {
     let happened =
         [&happened[..], &[fenced, refused, too_large, raised, ids.unsigned_abs(), ghosts, unknown_ids, lost_ends]]
             .concat();
-    assert!(happened.iter().all(|count| *count > 100), "an event hardly ever happened: {happened:?}");
+    assert!(happened.iter().all(|count| *count > histories / 150), "an event hardly ever happened: {happened:?}");
 }

@@ -223,7 +223,7 @@ async fn a_compaction_ends_with_its_topic() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slow_compaction_ends_at_once() {
     let slow = |config: &mut BrokerConfig| config.compaction_bytes_per_second = 1_000;
-    let node = Node::start_as(Faulty::new(), tempfile::tempdir().unwrap(), slow).await;
+    let node = Node::start_as(Faulty::new(), SharedMetadata::new(), slow).await;
     for stops in [false, true] {
         let topic = compacted(&node, "t").await;
         fill(&node, &topic, 0..250).await;

@@ -90,7 +90,7 @@ async fn a_damaged_log_is_reported() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partition_recovers_without_a_restart() {
     let soon = |config: &mut BrokerConfig| config.mending_backoff = Duration::from_millis(60);
-    let node = Node::start_as(Faulty::new(), tempfile::tempdir().unwrap(), soon).await;
+    let node = Node::start_as(Faulty::new(), SharedMetadata::new(), soon).await;
     let topic = node.topic("t", &[]).await;
     node.produce(&topic, &["kept"]).await.unwrap();
     let failure = Failure { on: Some(Operation::Sync), skip: 0, times: u64::MAX, kind: std::io::ErrorKind::Other };
@@ -143,7 +143,7 @@ async fn a_full_disk_is_reported() {
 async fn records_that_a_failed_sync_loses_end_the_epoch() {
     let soon = |config: &mut BrokerConfig| config.mending_backoff = Duration::from_millis(60);
     for seed in 0..20 {
-        let node = Node::start_as(Faulty::new(), tempfile::tempdir().unwrap(), soon).await;
+        let node = Node::start_as(Faulty::new(), SharedMetadata::new(), soon).await;
         let topic = node.topic("t", &[("durability", "replicated")]).await;
         let partition = PartitionIndex::new(0);
         let read = node.produce(&topic, &["read"]).await.unwrap().base_offset;

@@ -7,7 +7,7 @@ const PARTITIONS: u32 = 24;
 
 /// A node whose journal has four files of 64 KiB, and a topic.
 async fn start() -> (Node, Arc<Topic>) {
-    let node = Node::start_as(Faulty::new(), tempfile::tempdir().unwrap(), |config| {
+    let node = Node::start_as(Faulty::new(), SharedMetadata::new(), |config| {
         config.journal_bytes = 256 << 10;
         config.mending_backoff = Duration::from_millis(30);
     })

@@ -12,7 +12,7 @@ use crate::metadata::quorum::{QuorumError, QuorumMembership, QuorumMetrics};
 
 /// A quorum that stops when the node is about to go online.
 #[derive(Debug)]
-struct NeverOnline(Arc<RaftQuorum>);
+struct NeverOnline(Arc<dyn MetadataQuorum>);
 
 impl MetadataQuorum for NeverOnline {
     fn propose(&self, command: Command) -> BoxFuture<'_, Result<CommandResult, QuorumError>> {
@@ -52,7 +52,6 @@ async fn stopped_with_records() -> Node {
     let topic = node.topic("t", &[]).await;
     node.produce(&topic, &["a", "b"]).await.unwrap();
     node.broker.stop().await;
-    node.quorum.shutdown().await;
     node
 }
 
@@ -66,10 +65,10 @@ async fn an_interrupted_start_forgets_no_loss() {
     let disk = node.disk.after_crash(Crash::Kill);
     write_atomically(&disk, Path::new(METADATA), OTHER_TOPIC).unwrap();
 
-    let (parts, quorum) = Node::parts(&node.clock, &disk, node.metadata.path()).await;
-    let interrupted = Broker::start(BrokerParts { quorum: Arc::new(NeverOnline(Arc::clone(&quorum))), ..parts }).await;
+    let parts = Node::parts(&node.clock, &disk, &node.metadata);
+    let quorum = Arc::new(NeverOnline(Arc::clone(&parts.quorum)));
+    let interrupted = Broker::start(BrokerParts { quorum, ..parts }).await;
     assert!(matches!(interrupted, Err(Error::Quorum(_))));
-    quorum.shutdown().await;
 
     let node = Node::start_by(node.clock, disk.after_crash(Crash::Kill), node.metadata, |_| {}).await;
     assert_eq!(faults(&node), [FaultKind::NoLeader]);

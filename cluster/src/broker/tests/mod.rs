@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use tidegate_storage::io::{Crash, Failure, FaultPlan, Faulty, Io, Operation};
-use tidegate_storage::kv::KvStore;
 use tidegate_types::batch::StoredBatches;
 use tidegate_types::time::SystemClock;
 use tidegate_types::{ClusterId, ErrorCode, Limits, NodeId, Offset, PartitionIndex, TopicName, TopicPartition};
@@ -16,7 +15,6 @@ use uuid::Uuid;
 use super::*;
 use crate::config::*;
 use crate::metadata::image::ClusterSecret;
-use crate::metadata::quorum::{Bootstrap, RaftConfig, RaftQuorum, RaftSnapshotPolicy, RaftTimeouts};
 use crate::peer::NoPeers;
 use crate::subscription::{FetchLimits, Fetched, OffsetQuery, OffsetReset, StartPosition};
 use crate::{
@@ -24,6 +22,7 @@ use crate::{
     TopicChange,
 };
 use produce::{Sent, text};
+use quorum::{Member, SharedMetadata};
 
 mod compact;
 mod durability;
@@ -33,6 +32,7 @@ mod losses;
 mod markers;
 mod produce;
 mod queues;
+mod quorum;
 mod ranges;
 mod replication;
 mod retention;
@@ -103,27 +103,26 @@ fn config() -> BrokerConfig {
     }
 }
 
-/// A broker with its metadata in a temporary directory and its logs on a disk with planned faults.
+/// A broker with its metadata in memory and its logs on a disk with planned faults.
 struct Node {
     clock: Arc<TestClock>,
     broker: Broker,
     gateway: Gateway,
-    quorum: Arc<RaftQuorum>,
     disk: Faulty,
-    metadata: tempfile::TempDir,
+    metadata: Arc<SharedMetadata>,
 }
 
 impl Node {
     async fn start(disk: Faulty) -> Self {
-        Self::start_on(disk, tempfile::tempdir().unwrap(), Limits::default()).await
+        Self::start_on(disk, SharedMetadata::new(), Limits::default()).await
     }
 
-    async fn start_on(disk: Faulty, metadata: tempfile::TempDir, limits: Limits) -> Self {
+    async fn start_on(disk: Faulty, metadata: Arc<SharedMetadata>, limits: Limits) -> Self {
         Self::start_as(disk, metadata, |config| config.limits = limits).await
     }
 
     /// Starts with a changed configuration.
-    async fn start_as(disk: Faulty, metadata: tempfile::TempDir, change: impl FnOnce(&mut BrokerConfig)) -> Self {
+    async fn start_as(disk: Faulty, metadata: Arc<SharedMetadata>, change: impl FnOnce(&mut BrokerConfig)) -> Self {
         Self::start_by(Arc::default(), disk, metadata, change).await
     }
 
@@ -131,39 +130,28 @@ impl Node {
     async fn start_by(
         clock: Arc<TestClock>,
         disk: Faulty,
-        metadata: tempfile::TempDir,
+        metadata: Arc<SharedMetadata>,
         change: impl FnOnce(&mut BrokerConfig),
     ) -> Self {
-        let (mut parts, quorum) = Self::parts(&clock, &disk, metadata.path()).await;
+        let mut parts = Self::parts(&clock, &disk, &metadata);
         change(&mut parts.config);
         let broker = Broker::start(parts).await.unwrap();
         let gateway = Gateway::new(&broker, Principal::ANONYMOUS);
-        Self { clock, broker, gateway, quorum, disk, metadata }
+        Self { clock, broker, gateway, disk, metadata }
     }
 
-    async fn parts(clock: &Arc<TestClock>, disk: &Faulty, metadata: &Path) -> (BrokerParts, Arc<RaftQuorum>) {
+    fn parts(clock: &Arc<TestClock>, disk: &Faulty, metadata: &Arc<SharedMetadata>) -> BrokerParts {
         let io: Arc<dyn Io> = Arc::new(disk.clone());
         let node_id = NodeId::new(1);
         let store = Store::open(io, Path::new("/data"), node_id, Uuid::from_u128(1)).unwrap();
-        let kv = KvStore::open(metadata, node_id, Uuid::from_u128(2)).unwrap();
-        let first_start =
-            Bootstrap::Found { cluster_id: ClusterId::new(Uuid::from_u128(3)), secret: ClusterSecret::new([1; 32]) };
-        let raft = RaftConfig {
-            peer_address: None,
-            first_start,
-            timings: RaftTimeouts::default(),
-            compaction: RaftSnapshotPolicy::default(),
-        };
-        let quorum = Arc::new(RaftQuorum::start(raft, Arc::new(kv), Arc::new(NoPeers)).await.unwrap());
-        let parts = BrokerParts {
+        BrokerParts {
             config: config(),
             store: Arc::new(store),
-            quorum: Arc::clone(&quorum) as Arc<dyn MetadataQuorum>,
+            quorum: Member::start(0, metadata),
             controller: None,
             peers: Arc::new(NoPeers),
             clock: Arc::clone(clock) as Arc<dyn Clock>,
-        };
-        (parts, quorum)
+        }
     }
 
     /// Cuts the power of the logs' disk and starts again.
@@ -171,7 +159,6 @@ impl Node {
         let disk = self.disk.after_crash(crash);
         self.disk.set_plan(FaultPlan { cut_at: Some(0), ..FaultPlan::default() });
         self.broker.stop().await;
-        self.quorum.shutdown().await;
         Self::start_by(self.clock, disk, self.metadata, |_| {}).await
     }
 
@@ -219,7 +206,6 @@ impl Node {
 
     async fn stop(self) {
         self.broker.stop().await;
-        self.quorum.shutdown().await;
     }
 }
 
@@ -290,7 +276,7 @@ async fn appends_that_wait_share_a_sync() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slow_disk_refuses_the_excess_and_keeps_the_rest() {
     let limits = Limits { partition_in_flight_requests: 100, ..Limits::default() };
-    let node = Node::start_on(Faulty::new(), tempfile::tempdir().unwrap(), limits).await;
+    let node = Node::start_on(Faulty::new(), SharedMetadata::new(), limits).await;
     let topic = node.topic("t", &[]).await;
     node.disk.set_plan(FaultPlan { sync_delay: Duration::from_millis(100), ..FaultPlan::default() });
     let tickets: Vec<_> = (0..1_000).map(|n| node.send(&topic, &[&n.to_string()], Acks::All)).collect();

@@ -180,7 +180,7 @@ async fn a_failed_sync_acknowledges_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn divided_requests_have_bounded_memory() {
     let limits = Limits { partition_in_flight_bytes: 10_000, ..Limits::default() };
-    let node = Node::start_on(Faulty::new(), tempfile::tempdir().unwrap(), limits).await;
+    let node = Node::start_on(Faulty::new(), SharedMetadata::new(), limits).await;
     let topic = node.topic("t", &[]).await;
     let headers = [Header { name: "kept", value: Some(&[7; 1_000]) }];
     let options = ProduceOptions { divisible_records: Some(100), ..ProduceOptions::default() };

@@ -143,7 +143,6 @@ async fn a_stop_waits_for_no_delay() {
     let disk = node.disk.clone();
     let metadata = node.metadata;
     tokio::time::timeout(LONG, node.broker.stop()).await.unwrap();
-    node.quorum.shutdown().await;
     assert_eq!(logs(&disk), log_names(&[0, 3, 4]));
     let node = Node::start_on(disk.after_crash(Crash::LoseAll), metadata, Limits::default()).await;
     assert_eq!(logs(&node.disk), log_names(&[4]));
@@ -216,7 +215,6 @@ async fn a_failed_partition_does_not_stop_retention() {
     deleted.unwrap();
     node.broker.stop().await;
     node.broker.inner.partitions.apply_retention().await;
-    node.quorum.shutdown().await;
 }
 
 /// If the wall clock jumps forward, young records are not deleted, neither at once nor after a restart. Old records are

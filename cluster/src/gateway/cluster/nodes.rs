@@ -118,6 +118,7 @@ impl Gateway {
         let advice = "this node has no peer listener; add PEER://host:port to `listeners`, and start it again";
         self.broker
             .controller()
+            .cloned()
             .ok_or_else(|| Error::ClusterChangeRefused(advice.to_owned()))?
             .change_members(change)
             .await

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proptest::prelude::*;
+use tidegate_types::test_volume;
 use tidegate_types::{
     Assignor, GroupId, LeaderEpoch, MemberId, NodeId, Offset, PartitionIndex, Timestamp, TopicConfig, TopicId,
     TopicName,
@@ -364,7 +365,7 @@ impl Simulation {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(1_000))]
+    #![proptest_config(ProptestConfig::with_cases(test_volume(300, 1_000)))]
 
     /// A partition has one reader, commits do not move back, the log has the whole state, and the group settles.
     #[test]

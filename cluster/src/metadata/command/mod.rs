@@ -370,6 +370,14 @@ impl Command {
             Self::OfNextVersion => super::version::Versions::SUPPORTED.max + 1,
         }
     }
+
+    /// The rejection of this command in a cluster of a lower version than it needs. Such a command must not reach
+    /// Raft's log, because a node with an older program would fail on it.
+    pub fn rejection_at(&self, cluster_version: u8) -> Option<CommandRejection> {
+        let needed = self.cluster_version();
+        // A cluster that is being founded has version 0.
+        (needed > cluster_version.max(FIRST)).then_some(CommandRejection::VersionTooLow { needed })
+    }
 }
 
 /// A partition, by the id of its topic.

@@ -186,3 +186,10 @@ fn commands_of_queues_keep_their_bytes() {
     assert_keeps_bytes(put);
     assert_keeps_bytes(r#"{"delete_queue":{"id":1}}"#);
 }
+
+#[test]
+fn a_command_needs_its_cluster_version() {
+    assert_eq!(Command::OfNextVersion.rejection_at(1), Some(CommandRejection::VersionTooLow { needed: 2 }));
+    assert_eq!(Command::OfNextVersion.rejection_at(2), None);
+    assert_eq!(Command::FinalizeVersion { version: 2 }.rejection_at(0), None);
+}

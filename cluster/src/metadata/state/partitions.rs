@@ -203,8 +203,11 @@ impl MetadataState {
             let Some(moving) = partition.moving.as_deref().filter(|it| is_meant((topic.id, index), it)) else {
                 continue;
             };
-            let complete: Vec<_> = partition.in_sync.iter().chain(&partition.eligible).collect();
-            if !complete.is_empty() && !complete.iter().any(|node| moving.origin.contains(node)) {
+            // An eligible replica whose node has lost data may be the only one that the cancellation would keep.
+            let loss = |node| partition.evidence.doubts.get(node).filter(|doubt| **doubt > Doubt::Restarted);
+            let complete = || partition.in_sync.iter().chain(&partition.eligible);
+            let kept = complete().filter(|node| moving.origin.contains(node));
+            if kept.map(loss).min() != complete().map(loss).min() {
                 return Err(CommandRejection::CancelLosesRecords { topic: topic.name.clone(), partition: index });
             }
             cancelled.insert(moving.reassignment);

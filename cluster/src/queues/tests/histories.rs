@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
+use tidegate_types::test_volume;
 
 use super::model::{Model, Phase};
 use super::*;
@@ -488,6 +489,8 @@ fn described(state: &State) -> String {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(test_volume(100, 256)))]
+
     #[test]
     fn a_queue_follows_its_model(
         rules in any_rules(),

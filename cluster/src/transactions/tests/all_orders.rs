@@ -356,7 +356,7 @@ fn transactions_of_one_epoch_end_whole() {
 }
 
 #[test]
-#[ignore = "takes a minute; `make test-outside` runs it"]
+#[ignore = "make test-long"]
 fn overlapping_transactions_end_whole() {
     assert_eq!(explore(Client::Overlapping), BTreeSet::from([0, 1, 2]));
 }

@@ -6,8 +6,8 @@ mod node;
 
 use std::path::PathBuf;
 
-use tidegate_cli::terminal::output::{CellColor, Field, Look, Output, styled_table};
 use tidegate_cli::{Failure, Invocation};
+use tidegate_transfer::terminal::output::{CellColor, Field, Look, Output, styled_table};
 
 use super::config::load_file;
 use check::{Check, Verdict};

@@ -4,16 +4,16 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 use tidegate_cli::Failure;
-use tidegate_cli::record::object;
-use tidegate_cli::record::show::Show;
-use tidegate_cli::syntax::time;
-use tidegate_cli::terminal::numbers::{count, records};
-use tidegate_cli::terminal::output::Output;
-use tidegate_cli::terminal::screen::visible;
 use tidegate_storage::AbortedTransaction;
 use tidegate_storage::inspect::{self, DumpEntry, Finding};
 use tidegate_storage::io::{Io, RealIo};
 use tidegate_storage::journal::Entry;
+use tidegate_transfer::record::object;
+use tidegate_transfer::record::show::Show;
+use tidegate_transfer::syntax::time;
+use tidegate_transfer::terminal::numbers::{count, records};
+use tidegate_transfer::terminal::output::Output;
+use tidegate_transfer::terminal::screen::visible;
 use tidegate_types::{Outcome, Record, StoredBatch};
 
 use super::findings::{failure, refuse_damage, segments, sentence, transaction_json, transaction_name};

@@ -5,13 +5,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use serde_json::json;
-use tidegate_cli::terminal::output::table;
 use tidegate_cli::{Failure, Invocation};
 use tidegate_cluster::metadata::image::ClusterSecret;
-use tidegate_cluster::metadata::rebuild::{CONFIG, rebuild};
+use tidegate_controller::rebuild::{CONFIG, rebuild};
 use tidegate_storage::inspect::{FoundTopic, LostMetadata};
 use tidegate_storage::io::RealIo;
 use tidegate_storage::kv::KvStore;
+use tidegate_transfer::terminal::output::table;
 use tidegate_types::Clock;
 use tidegate_types::time::SystemClock;
 use uuid::Uuid;

@@ -4,10 +4,10 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use clap::ValueHint;
-use tidegate_cli::terminal::output::Output;
 use tidegate_cli::{Failure, Invocation};
 use tidegate_storage::files::directory_check::check_format;
 use tidegate_storage::io::{Io, RealIo};
+use tidegate_transfer::terminal::output::Output;
 
 mod dump;
 mod findings;

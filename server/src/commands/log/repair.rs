@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 use tidegate_cli::Failure;
-use tidegate_cli::syntax::time;
-use tidegate_cli::terminal::numbers::{count, records};
-use tidegate_cli::terminal::output::Output;
 use tidegate_storage::inspect::{Repair, RepairAction, RepairPlan};
 use tidegate_storage::io::RealIo;
+use tidegate_transfer::syntax::time;
+use tidegate_transfer::terminal::numbers::{count, records};
+use tidegate_transfer::terminal::output::Output;
 use tidegate_types::Clock;
 use tidegate_types::time::SystemClock;
 

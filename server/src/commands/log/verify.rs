@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tidegate_cli::Failure;
-use tidegate_cli::terminal::numbers::count;
-use tidegate_cli::terminal::output::{Output, table};
 use tidegate_storage::inspect::{CheckResult, Finding, Kind, Summary, verify_all};
 use tidegate_storage::io::RealIo;
+use tidegate_transfer::terminal::numbers::count;
+use tidegate_transfer::terminal::output::{Output, table};
 
 use super::findings::{failure, finding_json, name, refuse_damage, sentence};
 

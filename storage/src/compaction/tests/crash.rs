@@ -1,5 +1,7 @@
 //! Compactions that are interrupted at any operation of the disk.
 
+use tidegate_types::test_volume;
+
 use super::*;
 
 /// Appends, syncs and compacts several times. Returns the log end, or the synced end and the error.
@@ -90,7 +92,8 @@ fn a_crash_at_every_step_of_a_round_loses_nothing() {
     let mut model = Model { retention_ms: 300, ..Model::default() };
     play(&io, &mut model).unwrap();
     assert!(model.rounds.len() == 3 && whole.steps() > 200, "{} steps", whole.steps());
-    let crashes = [Crash::LoseAll, Crash::KeepAll, Crash::Kill].into_iter().chain((0..12).map(Crash::Random));
+    let crashes =
+        [Crash::LoseAll, Crash::KeepAll, Crash::Kill].into_iter().chain((0..test_volume(1, 12)).map(Crash::Random));
     for crash in crashes {
         for cut in 0..=whole.steps() {
             cut_at(cut, crash, 300);

@@ -1,5 +1,7 @@
 //! Random sequences of appends, compactions, trims, restarts and reads.
 
+use tidegate_types::test_volume;
+
 use super::*;
 
 #[derive(Debug, Clone)]
@@ -47,7 +49,7 @@ impl Follower {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(1500))]
+    #![proptest_config(ProptestConfig::with_cases(test_volume(150, 1_500)))]
 
     /// In any order of appends, compactions, trims, restarts and reads, a log has only records that were written to it,
     /// and the last value of every key. Tombstones stay for their time, and no reader misses the last value of a key.

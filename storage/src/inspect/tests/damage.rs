@@ -1,5 +1,7 @@
 //! Damage of every kind is reported, and repaired without losing good batches.
 
+use tidegate_types::test_volume;
+
 use super::*;
 use crate::files::checkpoint::{FIRST_DIRTY, HIGH_WATERMARK, LOG_START, RECOVERY_POINT};
 
@@ -36,6 +38,9 @@ fn each_flipped_bit_is_reported_or_harmless_and_can_be_repaired() {
                 if is_log && bit != byte % 8 && byte % batch(at(0), 0).len() as u64 > 20 {
                     continue;
                 }
+                if test_volume(bit % 4 != byte % 4, false) {
+                    continue;
+                }
                 let hurt = disk.after_crash(Crash::KeepAll);
                 hurt.flip_bit(&path, byte, u8::try_from(bit).unwrap()).unwrap();
                 let (findings, notes) = find_all(&hurt);
@@ -64,7 +69,8 @@ fn each_flipped_bit_is_reported_or_harmless_and_can_be_repaired() {
         }
     }
     println!("damage {damaged}, notes {noted}, harmless {harmless}");
-    assert!(damaged > 1000 && noted > 1000 && harmless > 10);
+    let least = test_volume(250, 1_000);
+    assert!(damaged > least && noted > least && harmless > least / 100);
 }
 
 /// Repairs a copy of `hurt`, which is `disk` with damage in the file `name`, and checks what remains.

@@ -3,8 +3,9 @@
 
 use tidegate_types::{Encoding, LeaderEpoch, ProducerStamp, RecordSetBuilder};
 
+use super::super::quorum::{Member, SharedMetadata};
 use super::super::*;
-use super::world::{A, Member, Network, SharedMetadata, Way, id};
+use super::world::{A, Network, Way, id};
 use crate::append::{Payload, PendingAppend};
 use crate::metadata::image::PartitionState;
 use crate::partition::{Partition, PartitionOffsets, RoleChange};
@@ -252,7 +253,7 @@ async fn start_broker(
     let parts = BrokerParts {
         config: BrokerConfig { node_id: id(node), peer_address, rack, journal_bytes: 1 << 20, ..config() },
         store: Arc::new(store),
-        quorum: Arc::new(Member { node, shared: Arc::clone(shared), at_start: shared.image() }),
+        quorum: Member::start(node, shared),
         controller: None,
         peers: Arc::clone(network) as _,
         clock: Arc::new(SystemClock::new()),

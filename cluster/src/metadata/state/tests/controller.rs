@@ -308,6 +308,19 @@ fn reassignment_elections() {
     );
 }
 
+/// Only the new replica has the records, although the former one is still eligible.
+#[test]
+fn a_cancellation_does_not_rely_on_an_emptied_replica() {
+    let mut cluster = Cluster::with(&[1, 2]);
+    cluster.reassign(&[3, 4]).catch_up(3).lag(2).fence(1).fence(3);
+    let id = cluster.partition().moving.as_ref().unwrap().reassignment;
+    assert_eq!(cluster.clone().apply(&Command::CancelReassignment { id }), Ok(()));
+
+    assert_eq!(cluster.restart(1, Start::Emptied).shows(), "- [] [13]");
+    let cancelled = cluster.apply(&Command::CancelReassignment { id });
+    assert!(matches!(cancelled, Err(CommandRejection::CancelLosesRecords { .. })), "{cancelled:?}");
+}
+
 /// Without a request or the config, a partition stays offline rather than lose records. The config waits for the
 /// reports of all online replicas, so that the longest log leads.
 #[test]

@@ -1,5 +1,7 @@
 //! Elections by evidence: random histories in which one replica goes back in time without knowing it, and a table.
 
+use tidegate_types::test_volume;
+
 use super::controller::{Cluster, FIRST, Start, nodes};
 use super::*;
 use crate::metadata::command::{InSyncChange, LogReport, RequestedElection};
@@ -184,7 +186,7 @@ impl World {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(1_000))]
+    #![proptest_config(ProptestConfig::with_cases(test_volume(300, 1_000)))]
 
     /// No leader lacks an acknowledged record. When all nodes have returned, the partition has a leader.
     #[test]

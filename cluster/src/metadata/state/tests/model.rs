@@ -1,5 +1,7 @@
 //! Random histories of a partition on six nodes, against a model of the records that each replica has.
 
+use tidegate_types::test_volume;
+
 use super::controller::{Cluster, FIRST, Start, nodes, tip};
 use super::*;
 use crate::metadata::command::RequestedElection;
@@ -154,7 +156,7 @@ impl World {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(2_000))]
+    #![proptest_config(ProptestConfig::with_cases(test_volume(300, 2_000)))]
 
     /// Whatever happens in whatever order, only replicas with all acknowledged records are elected cleanly, and a
     /// partition has a leader whenever one of them is online and has not restarted. The records that the commands

@@ -71,6 +71,7 @@ fn small_topics_and_absent_nodes() {
 /// 100 brokers in five racks get even shares of 1,000 topics with 10 partitions. When a broker fails, many others share
 /// its partitions, and when a rack fails, every partition keeps a leader. `--nocapture` shows the times.
 #[test]
+#[ignore = "make test-long"]
 fn a_hundred_brokers() {
     let racks: Vec<_> = (0..100).map(|id| Some(format!("rack{}", id % 5))).collect();
     let mut cluster = Cluster::in_racks(&racks);

@@ -1,0 +1,117 @@
+//! Elections of the leaders of partitions, on request.
+
+use axum::response::{IntoResponse, Response};
+use serde::{Deserialize, Serialize};
+use tidegate_api::error::ApiError;
+use tidegate_api::request::{Json, NoParameters, Query};
+use tidegate_api::response::json::JsonBody;
+use tidegate_api::state::ApiState;
+use tidegate_cluster::metadata::command::RequestedElection;
+use tidegate_cluster::{ElectionOutcome, PartitionElection, PartitionName};
+use tidegate_types::PartitionIndex;
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+pub(super) fn router() -> OpenApiRouter<ApiState> {
+    OpenApiRouter::new().routes(routes!(elect_leaders))
+}
+
+/// Elect leaders of partitions
+///
+/// `preferred` makes the first replica the leader if it is in sync. `unclean` gives a partition without a leader one
+/// that may lack acknowledged records; those records are then lost. The result has each partition that the request
+/// names or, if it names none, each partition that needed an election.
+#[utoipa::path(
+    post, path = "/v1/leader-elections", operation_id = "electLeaders", tag = "cluster",
+    request_body(content = ElectLeaders, content_type = "application/json"),
+    responses((status = 200, description = "The result for each partition", body = ElectionResults))
+)]
+async fn elect_leaders(
+    state: ApiState,
+    _: Query<NoParameters>,
+    body: Json<ElectLeaders>,
+) -> Result<Response, ApiError> {
+    let kind = match body.value.kind {
+        ElectionKind::Preferred => RequestedElection::Preferred,
+        ElectionKind::Unclean => RequestedElection::Unclean,
+    };
+    let name = |named: ElectionPartition| PartitionName {
+        topic: named.topic,
+        partition: PartitionIndex::new(named.partition),
+    };
+    let partitions: Option<Vec<_>> = body.value.partitions.map(|partitions| partitions.into_iter().map(name).collect());
+    let results = state.gateway()?.elect_leaders(kind, partitions.as_deref()).await?;
+    Ok((body.ignored, JsonBody(ElectionResults { partitions: results.iter().map(ElectionResult::from).collect() }))
+        .into_response())
+}
+
+/// A request for elections.
+#[derive(Debug, Deserialize, ToSchema)]
+#[schema(example = json!({"kind": "preferred", "partitions": [{"topic": "flights", "partition": 0}]}))]
+pub(crate) struct ElectLeaders {
+    /// The kind of election.
+    kind: ElectionKind,
+    /// Up to 10,000 partitions. By default all.
+    #[schema(nullable = false)]
+    partitions: Option<Vec<ElectionPartition>>,
+}
+
+/// The kind of an election.
+#[derive(Debug, Clone, Copy, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+#[schema(example = "preferred")]
+pub(crate) enum ElectionKind {
+    Preferred,
+    Unclean,
+}
+
+/// A partition of an election.
+#[derive(Debug, Deserialize, ToSchema)]
+#[schema(example = json!({"topic": "flights", "partition": 0}))]
+pub(crate) struct ElectionPartition {
+    /// The topic's name.
+    topic: String,
+    /// The partition, counted from 0.
+    partition: u32,
+}
+
+/// The results of elections.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(example = json!({"partitions": [{"topic": "flights", "partition": 0, "result": "elected", "leader": 1}]}))]
+pub(crate) struct ElectionResults {
+    /// The results, ordered by topic and partition.
+    partitions: Vec<ElectionResult>,
+}
+
+/// The result of an election for one partition.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(example = json!({"topic": "flights", "partition": 0, "result": "elected", "leader": 1}))]
+pub(crate) struct ElectionResult {
+    /// The topic's name.
+    topic: String,
+    /// The partition, counted from 0.
+    partition: u32,
+    /// `elected`; `not-needed` if the partition had such a leader; `not-available` if no such replica can lead now.
+    #[schema(value_type = String)]
+    result: &'static str,
+    /// The leader after the election, if there is one.
+    #[schema(nullable = false, value_type = Option<u32>)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    leader: Option<u64>,
+}
+
+impl From<&PartitionElection> for ElectionResult {
+    fn from(election: &PartitionElection) -> Self {
+        Self {
+            topic: election.partition.topic.to_string(),
+            partition: election.partition.partition.get(),
+            result: match election.outcome {
+                ElectionOutcome::Elected => "elected",
+                ElectionOutcome::NotNeeded => "not-needed",
+                ElectionOutcome::NotAvailable => "not-available",
+            },
+            leader: election.leader.map(|node| node.get()),
+        }
+    }
+}

@@ -1,0 +1,37 @@
+//! Handlers, each with its entry in the OpenAPI document. Each folder has one `router()`, which merges the routers of
+//! its files.
+//!
+//! | module | subject |
+//! |---|---|
+//! | [`topics`] | topics, trimming, restores |
+//! | [`groups`] | listing, describing and deleting consumer groups |
+//! | [`queues`] | the settings, records and dead letters of queues |
+//! | [`transactions`], [`producers`] | listing transactions; named producers |
+//! | [`cluster`] | nodes, configs, the quorum, elections, reassignments |
+//! | [`security`] | users, tokens, ACLs, quotas |
+//! | [`node`] | limits, rates, documentation, the console |
+
+mod cluster;
+mod groups;
+pub(crate) mod node;
+mod producers;
+mod queues;
+mod security;
+mod topics;
+mod transactions;
+
+use tidegate_api::state::ApiState;
+use utoipa_axum::router::OpenApiRouter;
+
+/// The documented routes of this crate.
+pub(crate) fn router() -> OpenApiRouter<ApiState> {
+    OpenApiRouter::new()
+        .merge(node::router())
+        .merge(producers::router())
+        .merge(groups::router())
+        .merge(queues::router())
+        .merge(transactions::router())
+        .merge(topics::router())
+        .merge(cluster::router())
+        .merge(security::router())
+}

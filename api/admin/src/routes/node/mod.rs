@@ -1,0 +1,13 @@
+//! The node itself: limits, rates, documentation and the console.
+
+pub(crate) mod console;
+pub(crate) mod docs;
+mod limits;
+mod stats;
+
+use tidegate_api::state::ApiState;
+use utoipa_axum::router::OpenApiRouter;
+
+pub(super) fn router() -> OpenApiRouter<ApiState> {
+    OpenApiRouter::new().merge(docs::router()).merge(stats::router()).merge(limits::router())
+}

@@ -1,0 +1,12 @@
+//! Queues: their settings, records and dead letters.
+
+mod admin;
+mod json;
+mod records;
+
+use tidegate_api::state::ApiState;
+use utoipa_axum::router::OpenApiRouter;
+
+pub(super) fn router() -> OpenApiRouter<ApiState> {
+    OpenApiRouter::new().merge(admin::router()).merge(records::router())
+}

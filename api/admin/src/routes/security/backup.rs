@@ -1,0 +1,113 @@
+//! The accounts for a backup, and their restore.
+
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::response::Response;
+use serde::{Deserialize, Serialize};
+use tidegate_api::error::ApiError;
+use tidegate_api::request::{NoParameters, Query, Unaudited};
+use tidegate_api::response::counted_body;
+use tidegate_api::state::ApiState;
+use tidegate_cluster::security::{Accounts, ImportPart};
+use tidegate_cluster::{Permit, Work};
+use tidegate_types::ErrorCode;
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+use uuid::Uuid;
+
+/// The entries of one request are one entry of the metadata log.
+const PART_BYTES_MAX: usize = 1 << 20;
+
+pub(super) fn router() -> OpenApiRouter<ApiState> {
+    OpenApiRouter::new().routes(routes!(export_accounts)).routes(routes!(import_accounts))
+}
+
+/// All accounts at one moment.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(example = json!({"export_id": "0199f0a8-5b1e-7c3d-8f2a-1b2c3d4e5f60", "entries": []}))]
+struct AccountExport {
+    /// A new id for these entries.
+    export_id: Uuid,
+    /// Users, keys, tokens, ACLs and quotas, as opaque texts. They have the hashes of passwords: store them encrypted.
+    entries: Vec<String>,
+}
+
+/// Consecutive entries of an export.
+#[derive(Debug, Deserialize, ToSchema)]
+#[schema(example = json!({"export_id": "0199f0a8-5b1e-7c3d-8f2a-1b2c3d4e5f60", "first": 0, "last": true, "entries": []}))]
+struct AccountImport {
+    /// The id of the export.
+    export_id: Uuid,
+    /// The number of entries before these.
+    first: u32,
+    /// Whether no entry follows.
+    last: bool,
+    /// The entries in their order, at most 1 MiB.
+    entries: Vec<String>,
+}
+
+/// Export the accounts
+///
+/// Returns all accounts for a backup. Secrets are not stored, so the export has only their hashes.
+#[utoipa::path(
+    post, path = "/v1/security/export", operation_id = "exportAccounts", tag = "security",
+    responses((status = 200, description = "The accounts", body = AccountExport))
+)]
+async fn export_accounts(state: ApiState, _: Query<NoParameters>) -> Result<Response, ApiError> {
+    let gateway = state.gateway()?;
+    let accounts = gateway.export_accounts().await?;
+    let mut permit = gateway.in_flight().admit(0)?;
+
+    let mut headers = HeaderMap::new();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    let respond = move || encode(&accounts, &mut permit).map(|body| counted_body::response(headers, body, permit));
+    gateway.compute(Work::Unpacking, respond).await?
+}
+
+fn encode(accounts: &Accounts, permit: &mut Permit) -> Result<Vec<u8>, ApiError> {
+    let fault = |error| ApiError::fault(ErrorCode::Internal, error);
+    let mut entries = Vec::new();
+    for entry in accounts.export() {
+        let text = serde_json::to_string(&entry).map_err(fault)?;
+        permit.grow(text.len())?;
+        entries.push(text);
+    }
+    serde_json::to_vec(&AccountExport { export_id: Uuid::new_v4(), entries }).map_err(fault)
+}
+
+/// Import accounts
+///
+/// Adds entries of an export to the accounts. Send all entries in their order, in one request or in several. A cluster
+/// takes each entry once, so a request can be repeated safely. After a whole export it takes no other: 422 with the
+/// rule `imported-before`. If another user has the name of one in the export, other than `admin`, the response is 409
+/// `cluster-change-refused`.
+#[utoipa::path(
+    post, path = "/v1/security/import", operation_id = "importAccounts", tag = "security",
+    request_body(content = AccountImport, content_type = "application/json"),
+    responses((status = 204, description = "The cluster has taken the entries"))
+)]
+async fn import_accounts(
+    state: ApiState,
+    _: Query<NoParameters>,
+    Unaudited(body): Unaudited<AccountImport>,
+) -> Result<StatusCode, ApiError> {
+    let AccountImport { export_id, first, last, entries } = body.value;
+    if entries.iter().map(String::len).sum::<usize>() > PART_BYTES_MAX {
+        return Err(ApiError::invalid(
+            "/entries",
+            "too-long",
+            format!("the entries of a request have at most {PART_BYTES_MAX} bytes"),
+        ));
+    }
+
+    let unreadable =
+        |index| ApiError::invalid(format!("/entries/{index}"), "invalid-entry", "it is damaged, or of a later version");
+    let entries =
+        entries.iter().enumerate().map(|(index, text)| serde_json::from_str(text).map_err(|_| unreadable(index)));
+    let part = ImportPart { export_id, first, is_last: last, entries: entries.collect::<Result<_, _>>()? };
+
+    state.gateway()?.import_accounts(part).await?;
+    Ok(StatusCode::NO_CONTENT)
+}

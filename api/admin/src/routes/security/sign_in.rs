@@ -1,0 +1,64 @@
+//! The ways in which people can sign in.
+
+use serde::Serialize;
+use tidegate_api::error::ApiError;
+use tidegate_api::request::{NoParameters, Query};
+use tidegate_api::response::json::JsonBody;
+use tidegate_api::state::ApiState;
+use tidegate_listener::jwt::IssuerConfig;
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+pub(super) fn router() -> OpenApiRouter<ApiState> {
+    OpenApiRouter::new().routes(routes!(get_sign_in_methods))
+}
+
+/// The ways to sign in, besides a token.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(example = json!({"password": true, "providers": []}))]
+struct SignInMethods {
+    /// Whether any user has a password.
+    password: bool,
+    /// The OpenID providers that have `auth.jwt.<name>.console.client.id`.
+    providers: Vec<SignInProvider>,
+}
+
+/// An OpenID provider. A page gets an access token there with an authorization code and PKCE (RFC 7636), and sends it
+/// to `createSession`.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(example = json!({"name": "corp", "issuer": "https://id.example.org", "client_id": "console", "scope": "openid"}))]
+struct SignInProvider {
+    /// Its name in the configuration.
+    name: String,
+    /// Its issuer, which is the base URL of OpenID discovery.
+    issuer: String,
+    /// The id of the console at the provider.
+    client_id: String,
+    /// The scopes to ask for, separated by spaces.
+    scope: String,
+}
+
+impl SignInProvider {
+    fn new(config: &IssuerConfig) -> Option<Self> {
+        Some(Self {
+            name: config.name.clone(),
+            issuer: config.issuer.clone(),
+            client_id: config.console_client_id.clone()?,
+            scope: config.console_scope.clone(),
+        })
+    }
+}
+
+/// List the ways to sign in
+#[utoipa::path(
+    get, path = "/v1/security/sign-in", operation_id = "getSignInMethods", tag = "security",
+    responses((status = 200, description = "The ways to sign in", body = SignInMethods))
+)]
+async fn get_sign_in_methods(state: ApiState, _: Query<NoParameters>) -> Result<JsonBody<SignInMethods>, ApiError> {
+    let issuers = state.config().issuers.iter().flat_map(|issuers| issuers.configs());
+    Ok(JsonBody(SignInMethods {
+        password: state.node()?.has_passwords(),
+        providers: issuers.filter_map(SignInProvider::new).collect(),
+    }))
+}

@@ -1,0 +1,310 @@
+//! The caller's own credentials: who it is, its tokens, tickets and the session cookie.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Extension;
+use axum::http::header::{CACHE_CONTROL, ORIGIN, SET_COOKIE};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use serde::{Deserialize, Serialize};
+use tidegate_api::auth::audit::{CreatedToken, NothingChanged};
+use tidegate_api::auth::credential::{HttpCredential, cookie};
+use tidegate_api::error::ApiError;
+use tidegate_api::request::paging::{end_page, read_limit, wrong_page_token};
+use tidegate_api::request::{Json, NoParameters, Query, TokenPath};
+use tidegate_api::response::json::JsonBody;
+use tidegate_api::state::ApiState;
+use tidegate_cluster::security::{AccessError, Token, TokenId, TokenSecret};
+use tidegate_cluster::{Error, NewToken};
+use tidegate_listener::client::Client;
+use utoipa::{IntoParams, ToSchema};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::requests::{CreateToken, read_principal};
+use super::responses::{ScopeDetail, TokenDetail};
+
+const LIFETIME_DEFAULT_MS: u64 = 600_000;
+const LIFETIME_MAX_MS: u64 = 30 * 86_400_000;
+const SESSION_LIFETIME: Duration = Duration::from_secs(12 * 3_600);
+const TICKET_PATH_BYTES_MAX: usize = 1_024;
+
+pub(super) fn router() -> OpenApiRouter<ApiState> {
+    OpenApiRouter::new()
+        .routes(routes!(get_caller))
+        .routes(routes!(create_token, list_tokens))
+        .routes(routes!(revoke_token))
+        .routes(routes!(create_ticket))
+        .routes(routes!(create_session, delete_session))
+}
+
+/// The caller of a request.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(example = json!({"principal": "User:alice", "groups": ["Group:ops"], "method": "password", "super_user": false}))]
+struct CallerDetail {
+    /// Its user.
+    principal: String,
+    /// Its groups.
+    groups: Vec<String>,
+    /// The kind of its credential: `token`, `password`, `jwt`, `certificate`, or `none` on a node that needs none.
+    method: &'static str,
+    /// Whether no ACL applies to it. A scope still does.
+    super_user: bool,
+    /// The id of its token or key.
+    #[schema(nullable = false)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    token_id: Option<String>,
+    /// The end of its credential, in ms since 1970-01-01 UTC.
+    #[schema(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires_at: Option<i64>,
+    #[schema(value_type = ScopeDetail, required = false)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    scope: Option<ScopeDetail>,
+}
+
+/// Describe the caller
+#[utoipa::path(
+    get, path = "/v1/security/whoami", operation_id = "getCaller", tag = "security",
+    responses((status = 200, description = "The caller", body = CallerDetail))
+)]
+async fn get_caller(state: ApiState, _: Query<NoParameters>) -> Result<JsonBody<CallerDetail>, ApiError> {
+    let gateway = state.gateway()?;
+    let identity = gateway.identity();
+    Ok(JsonBody(CallerDetail {
+        principal: identity.principal.to_string(),
+        groups: gateway.groups_of_caller().iter().map(ToString::to_string).collect(),
+        method: identity.method.as_str(),
+        super_user: gateway.is_super_user(),
+        token_id: identity.token.map(|id| id.to_string()),
+        expires_at: identity.expires_at.map(|end| end.millis()),
+        scope: identity.scope.as_ref().map(Into::into),
+    }))
+}
+
+/// The response with a new token.
+pub(crate) fn created(token: &Token, secret: Option<&TokenSecret>) -> impl IntoResponse + use<> {
+    (
+        StatusCode::CREATED,
+        [(CACHE_CONTROL, "no-store")],
+        Extension(CreatedToken(token.id())),
+        JsonBody(TokenDetail::new(token, secret)),
+    )
+}
+
+/// Mint a token
+///
+/// The token belongs to the caller's principal, and can do no more than the caller: its scope must be a subset of the
+/// caller's, it ends no later, and it counts in the caller's rates too. Revoking the caller's token revokes it. Each
+/// call makes another token.
+#[utoipa::path(
+    post, path = "/v1/security/tokens", operation_id = "createToken", tag = "security", request_body = CreateToken,
+    responses((status = 201, description = "The token, with its secret", body = TokenDetail))
+)]
+async fn create_token(state: ApiState, _: Query<NoParameters>, body: Json<CreateToken>) -> Result<Response, ApiError> {
+    let (token, secret) =
+        state.gateway()?.create_token(body.value.read(Some(LIFETIME_DEFAULT_MS), LIFETIME_MAX_MS)?).await?;
+    Ok((body.ignored, created(&token, Some(&secret))).into_response())
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct ListTokensQuery {
+    /// List only the tokens of this principal.
+    #[param(nullable = false)]
+    principal: Option<String>,
+    /// Maximum number of tokens in the page.
+    #[param(nullable = false, minimum = 1, maximum = 1000, default = 100)]
+    limit: Option<u32>,
+    /// The `next_page_token` of the previous page.
+    #[param(nullable = false)]
+    page_token: Option<String>,
+}
+
+/// A page of tokens and keys, ordered by id.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(example = json!({"items": []}))]
+struct TokenPage {
+    /// The tokens of this page.
+    items: Vec<TokenDetail>,
+    /// The token for the next page; absent on the last page.
+    #[schema(nullable = false)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next_page_token: Option<String>,
+}
+
+/// List tokens and keys
+///
+/// Lists the caller's own, or all with `describe` on the cluster. Those that have expired are left out.
+#[utoipa::path(
+    get, path = "/v1/security/tokens", operation_id = "listTokens", tag = "security", params(ListTokensQuery),
+    responses((status = 200, description = "A page of tokens", body = TokenPage))
+)]
+async fn list_tokens(state: ApiState, Query(query): Query<ListTokensQuery>) -> Result<JsonBody<TokenPage>, ApiError> {
+    let limit = read_limit(query.limit)?;
+    let principal = query.principal.map(|text| read_principal(&text, "?principal")).transpose()?;
+    let after = query.page_token.map(|text| TokenId::parse(&text).ok_or_else(wrong_page_token)).transpose()?;
+    let mut tokens = state.gateway()?.list_tokens(principal.as_ref(), after, limit + 1)?;
+    let next_page_token = end_page(&mut tokens, limit, |last| last.id().to_string());
+    Ok(JsonBody(TokenPage {
+        items: tokens.iter().map(|token| TokenDetail::new(token, None)).collect(),
+        next_page_token,
+    }))
+}
+
+/// Revoke a token or a key
+///
+/// Also revokes all tokens that it has minted, and closes their sockets and streams. A caller revokes its own tokens;
+/// an administrator revokes any.
+#[utoipa::path(
+    delete, path = "/v1/security/tokens/{token_id}", operation_id = "revokeToken", tag = "security", params(TokenPath),
+    responses((status = 204, description = "The token is revoked"))
+)]
+async fn revoke_token(state: ApiState, path: TokenPath, _: Query<NoParameters>) -> Result<StatusCode, ApiError> {
+    state.gateway()?.revoke_token(path.token_id).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// A ticket to make.
+#[derive(Debug, Deserialize, ToSchema)]
+#[schema(example = json!({"path": "/v1/topics/flights/stream"}))]
+struct CreateTicket {
+    /// The path of the request, as the node receives it, without a query.
+    #[schema(max_length = 1024, pattern = "^/[!-~]*$")]
+    path: String,
+    /// Whether it opens the path any number of times, until the caller's credential ends. An `EventSource` needs that
+    /// to reconnect. The path must begin with `/v1/topics/`, and the credential must have an end.
+    #[serde(default)]
+    reusable: bool,
+}
+
+/// A ticket.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(example = json!({"ticket": "tg_…", "expires_at": 1_798_000_030_000_i64}))]
+struct Ticket {
+    /// The value for the query parameter `ticket`.
+    ticket: String,
+    /// The latest time for a request, in ms since 1970-01-01 UTC.
+    #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64)]
+    expires_at: i64,
+}
+
+/// Get a ticket
+///
+/// A ticket is the only credential for a URL. As `?ticket=…`, it stands for the caller in one GET to one path within 30
+/// seconds, on any node. The stream or socket that it opens lasts as long as the caller's credential.
+///
+/// A `reusable` ticket works until that credential ends or is revoked. It is listed and revoked as a token is.
+#[utoipa::path(
+    post, path = "/v1/security/tickets", operation_id = "createTicket", tag = "security", request_body = CreateTicket,
+    responses((status = 201, description = "The ticket", body = Ticket))
+)]
+async fn create_ticket(
+    state: ApiState,
+    headers: HeaderMap,
+    _: Query<NoParameters>,
+    body: Json<CreateTicket>,
+) -> Result<Response, ApiError> {
+    let path = body.value.path;
+    if !path.starts_with('/')
+        || path.len() > TICKET_PATH_BYTES_MAX
+        || !path.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'?')
+    {
+        return Err(ApiError::invalid(
+            "/path",
+            "path",
+            "a path begins with '/', has at most 1024 visible ASCII characters, and no query",
+        ));
+    }
+    // With `/v1/ws`, one path would give all rights of the caller.
+    if body.value.reusable && !path.starts_with("/v1/topics/") {
+        return Err(ApiError::invalid(
+            "/path",
+            "path",
+            "a reusable ticket is for a path below /v1/topics/; a socket presents its token in `hello`",
+        ));
+    }
+
+    let gateway = state.gateway()?;
+    let mut created = None;
+    let (end, secret) = if body.value.reusable {
+        let ticket = gateway.create_reusable_ticket(path, presented_token(&state, &headers)).await?;
+        created = ticket.is_new.then(|| Extension(CreatedToken(ticket.secret.id())));
+        (ticket.expires_at, ticket.secret)
+    } else {
+        gateway.create_ticket(path).await?
+    };
+
+    let unchanged = created.is_none().then_some(Extension(NothingChanged));
+    let ticket = Ticket { ticket: secret.reveal().to_owned(), expires_at: end.millis() };
+    Ok((StatusCode::CREATED, body.ignored, created, unchanged, [(CACHE_CONTROL, "no-store")], JsonBody(ticket))
+        .into_response())
+}
+
+fn presented_token(state: &ApiState, headers: &HeaderMap) -> Option<TokenSecret> {
+    match HttpCredential::of(headers, &state.config().auth.as_ref()?.cookie_name, None).ok()? {
+        HttpCredential::Bearer(text) | HttpCredential::Cookie(text) => TokenSecret::parse(text),
+        HttpCredential::Basic(_) | HttpCredential::Certificate(_) => None,
+    }
+}
+
+/// The header that sets the cookie for so many seconds; none on a node that needs no credentials.
+fn set_cookie(
+    state: &ApiState,
+    client: &Client,
+    headers: &HeaderMap,
+    value: &str,
+    seconds: i64,
+) -> Option<[(axum::http::HeaderName, String); 1]> {
+    // Behind a proxy, only the page's origin says that the browser uses TLS.
+    let is_secure = client.is_tls || headers.get(ORIGIN).is_some_and(|origin| origin.as_bytes().starts_with(b"https:"));
+    let name = &state.config().auth.as_ref()?.cookie_name;
+    let secure = if is_secure { "; Secure" } else { "" };
+    Some([(SET_COOKIE, format!("{name}={value}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Strict{secure}"))])
+}
+
+/// Sign in a browser
+///
+/// Mints a token for at most 12 hours, and puts it into a cookie that scripts cannot read. The cookie counts only for
+/// pages of the node itself and of `auth.cookie.origins`.
+#[utoipa::path(
+    post, path = "/v1/security/session", operation_id = "createSession", tag = "security",
+    responses((status = 201, description = "The token, without its secret", body = TokenDetail))
+)]
+async fn create_session(
+    state: ApiState,
+    Extension(client): Extension<Arc<Client>>,
+    headers: HeaderMap,
+    _: Query<NoParameters>,
+) -> Result<Response, ApiError> {
+    let new = NewToken { name: Some("session".to_owned()), lifetime: Some(SESSION_LIFETIME), ..NewToken::default() };
+    let (token, secret) = state.gateway()?.create_token(new).await?;
+    let seconds = token.expires_at.map_or(0, |end| (end.millis() - token.created_at.millis()) / 1_000 + 1);
+    Ok((set_cookie(&state, &client, &headers, secret.reveal(), seconds), created(&token, None)).into_response())
+}
+
+/// Sign out a browser
+///
+/// Revokes the token in the cookie, and removes the cookie.
+#[utoipa::path(
+    delete, path = "/v1/security/session", operation_id = "deleteSession", tag = "security",
+    responses((status = 204, description = "There is no session"))
+)]
+async fn delete_session(
+    state: ApiState,
+    Extension(client): Extension<Arc<Client>>,
+    headers: HeaderMap,
+    _: Query<NoParameters>,
+) -> Result<Response, ApiError> {
+    let gateway = state.gateway()?;
+    if let Some(secret) =
+        state.config().auth.as_ref().and_then(|auth| TokenSecret::parse(cookie(&headers, &auth.cookie_name)?))
+    {
+        match gateway.revoke_token(secret.id()).await {
+            Ok(()) | Err(Error::Access(AccessError::TokenNotFound)) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok((StatusCode::NO_CONTENT, set_cookie(&state, &client, &headers, "", 0), ()).into_response())
+}

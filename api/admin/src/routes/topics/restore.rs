@@ -1,0 +1,233 @@
+//! What a backup saves of a topic besides its records, and the two ends of a restore.
+
+use std::collections::BTreeMap;
+
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use serde::{Deserialize, Serialize};
+use tidegate_api::error::ApiError;
+use tidegate_api::request::{Json, NoParameters, Query, TopicPath, Unaudited};
+use tidegate_api::response::json::JsonBody;
+use tidegate_api::state::ApiState;
+use tidegate_cluster::NewTopic;
+use tidegate_cluster::metadata::history::{EpochEnd, Removed, SavedHistory, SourceLog, SourcePartition};
+use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+use uuid::Uuid;
+
+pub(super) fn router() -> OpenApiRouter<ApiState> {
+    OpenApiRouter::new()
+        .routes(routes!(get_topic_history))
+        .routes(routes!(begin_restore))
+        .routes(routes!(finish_restore))
+}
+
+/// Get the history of a topic
+///
+/// Returns what a restore needs so that cursors go on. A backup saves it after the records, and gives it to
+/// `finishRestore`.
+#[utoipa::path(
+    get, path = "/v1/topics/{topic}/history", operation_id = "getTopicHistory", tag = "topics", params(TopicPath),
+    responses((status = 200, description = "The history", body = TopicHistory))
+)]
+async fn get_topic_history(state: ApiState, path: TopicPath, _: Query<NoParameters>) -> Result<Response, ApiError> {
+    let saved = state.gateway()?.topic_history(path.topic.as_str()).await?;
+    Ok(JsonBody(TopicHistory::from(&saved)).into_response())
+}
+
+/// Begin to restore a topic
+///
+/// Creates the topic if it is missing, and closes it until `finishRestore`: clients get 503 `topic-restoring`, and
+/// groups do not read it. It takes only `produceBatches` with `expected_offset`, trims, and the offsets of groups. A
+/// topic that exists keeps its settings, and closing it needs the right `delete`. The request can be repeated safely.
+#[utoipa::path(
+    put, path = "/v1/topics/{topic}/restore", operation_id = "beginRestore", tag = "topics", params(TopicPath),
+    request_body(content = BeginRestore, content_type = "application/json"),
+    responses((status = 204, description = "The topic exists, and is closed"))
+)]
+async fn begin_restore(
+    state: ApiState,
+    path: TopicPath,
+    _: Query<NoParameters>,
+    body: Json<BeginRestore>,
+) -> Result<StatusCode, ApiError> {
+    let BeginRestore { topic_id, partitions, replication_factor, config } = body.value;
+    let new = NewTopic { name: path.topic, partitions: Some(partitions), replication_factor, config };
+
+    state.gateway()?.begin_restore(new, TopicId::new(topic_id)).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Finish the restore of a topic
+///
+/// Opens the topic for clients. Cursors of the logs in the history go on from now on. A cursor beyond the restored
+/// records gets a `gap`. Without a restore in progress, nothing is changed.
+#[utoipa::path(
+    post, path = "/v1/topics/{topic}/restore/finish", operation_id = "finishRestore", tag = "topics", params(TopicPath),
+    request_body(content = FinishRestore, content_type = "application/json"),
+    responses((status = 204, description = "The topic is open"))
+)]
+async fn finish_restore(
+    state: ApiState,
+    path: TopicPath,
+    _: Query<NoParameters>,
+    Unaudited(body): Unaudited<FinishRestore>,
+) -> Result<StatusCode, ApiError> {
+    let history = serde_json::from_str::<TopicHistory>(&body.value.history);
+    let history = history
+        .map_err(|_| ApiError::invalid("/history", "invalid-history", "it is not the JSON text of a TopicHistory"))?;
+
+    state.gateway()?.finish_restore(path.topic.as_str(), SavedHistory::from(&history)).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// A topic as its backup has it.
+#[derive(Debug, Deserialize, ToSchema)]
+#[schema(example = json!({"topic_id": "0199f0a8-5b1e-7c3d-8f2a-1b2c3d4e5f60", "partitions": 4}))]
+struct BeginRestore {
+    /// The topic's id. The topic keeps it unless another topic has it.
+    topic_id: Uuid,
+    /// Number of partitions.
+    #[schema(minimum = 1, maximum = 10_000)]
+    partitions: u32,
+    /// Number of replicas of each partition. The default is 3, or the number of nodes if there are fewer.
+    #[schema(nullable = false, minimum = 1)]
+    replication_factor: Option<u16>,
+    /// Configs to set, with their values as strings.
+    #[serde(default)]
+    #[schema(required = false)]
+    config: BTreeMap<String, String>,
+}
+
+/// The end of a restore.
+#[derive(Debug, Deserialize, ToSchema)]
+#[schema(example = json!({"history": "{\"logs\":[],\"removed\":[]}"}))]
+struct FinishRestore {
+    /// The answer of `getTopicHistory` as JSON text, with the holes of the backup added. Fields of later releases are
+    /// ignored.
+    history: String,
+}
+
+/// What the records of a topic do not show of its past.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(example = json!({"logs": [], "removed": []}))]
+struct TopicHistory {
+    /// The topic's own log, then those from which it was restored.
+    #[schema(max_items = 4)]
+    logs: Vec<HistoryLog>,
+    /// The partitions that lack records.
+    removed: Vec<RemovedRecords>,
+}
+
+/// The records that a topic had between its creation and its deletion.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(example = json!({"log_id": "0199f0a8-5b1e-7c3d-8f2a-1b2c3d4e5f60", "partitions": [{"end_offset": 1042, "epochs": []}]}))]
+struct HistoryLog {
+    /// The id in its cursors and files. It differs from `topic_id` after a restore.
+    log_id: Uuid,
+    /// The partitions, ordered by number.
+    partitions: Vec<HistoryPartition>,
+}
+
+/// One partition of a log.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(example = json!({"end_offset": 1042, "epochs": [{"leader_epoch": 0, "end_offset": 500}]}))]
+struct HistoryPartition {
+    /// The topic has the records of this log below this offset.
+    #[schema(maximum = 9_007_199_254_740_991_i64)]
+    end_offset: u64,
+    /// The leader epochs that have ended, ascending.
+    #[schema(max_items = 64)]
+    epochs: Vec<HistoryEpoch>,
+}
+
+/// The end of a leader epoch.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(example = json!({"leader_epoch": 0, "end_offset": 500}))]
+struct HistoryEpoch {
+    /// The epoch.
+    leader_epoch: i32,
+    /// A position of this epoch, or of an earlier one, is valid up to this offset.
+    #[schema(maximum = 9_007_199_254_740_991_i64)]
+    end_offset: u64,
+}
+
+/// The records that a partition lacks between its start and its end.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(example = json!({"partition": 0, "tombstone_floor": 17, "holes": []}))]
+struct RemovedRecords {
+    /// The partition.
+    partition: u32,
+    /// The offset after the last tombstone that compaction has removed.
+    #[schema(maximum = 9_007_199_254_740_991_i64)]
+    tombstone_floor: u64,
+    /// Records that were deleted before a backup has copied them, ascending.
+    holes: Vec<HistoryHole>,
+}
+
+/// Offsets whose records are missing.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(example = json!({"from_offset": 100, "to_offset": 250}))]
+struct HistoryHole {
+    /// The first offset.
+    #[schema(maximum = 9_007_199_254_740_991_i64)]
+    from_offset: u64,
+    /// The offset after the last one.
+    #[schema(maximum = 9_007_199_254_740_991_i64)]
+    to_offset: u64,
+}
+
+impl From<&SavedHistory> for TopicHistory {
+    fn from(saved: &SavedHistory) -> Self {
+        let epoch = |ended: &EpochEnd| HistoryEpoch { leader_epoch: ended.epoch.get(), end_offset: ended.end.get() };
+        let partition = |it: &SourcePartition| HistoryPartition {
+            end_offset: it.end.get(),
+            epochs: it.epochs.iter().map(epoch).collect(),
+        };
+        let log = |log: &SourceLog| HistoryLog {
+            log_id: log.id.get(),
+            partitions: log.partitions.iter().map(partition).collect(),
+        };
+
+        let removed = saved.removed.iter().map(|(partition, removed)| RemovedRecords {
+            partition: partition.get(),
+            tombstone_floor: removed.tombstone_floor.get(),
+            holes: removed
+                .holes
+                .iter()
+                .map(|hole| HistoryHole { from_offset: hole.start.get(), to_offset: hole.end.get() })
+                .collect(),
+        });
+        Self { logs: saved.logs.iter().map(log).collect(), removed: removed.collect() }
+    }
+}
+
+impl From<&TopicHistory> for SavedHistory {
+    fn from(history: &TopicHistory) -> Self {
+        // The gateway limits each offset to the end of its partition.
+        let offset = |number| Offset::new(number).unwrap_or(Offset::MAX);
+        let epoch = |ended: &HistoryEpoch| EpochEnd {
+            epoch: LeaderEpoch::new(ended.leader_epoch),
+            end: offset(ended.end_offset),
+        };
+        let partition = |it: &HistoryPartition| SourcePartition {
+            end: offset(it.end_offset),
+            epochs: it.epochs.iter().map(epoch).collect(),
+        };
+        let log = |log: &HistoryLog| SourceLog {
+            id: TopicId::new(log.log_id),
+            partitions: log.partitions.iter().map(partition).collect(),
+        };
+
+        let removed = history.removed.iter().map(|removed| {
+            let holes = removed.holes.iter().map(|hole| offset(hole.from_offset)..offset(hole.to_offset)).collect();
+            (
+                PartitionIndex::new(removed.partition),
+                Removed { tombstone_floor: offset(removed.tombstone_floor), last_tombstone: None, holes },
+            )
+        });
+        Self { logs: history.logs.iter().map(log).collect(), removed: removed.collect() }
+    }
+}

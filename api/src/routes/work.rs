@@ -1,0 +1,248 @@
+//! What workers call: receiving records, and saying what has become of them.
+
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use axum::response::{IntoResponse, Response};
+use serde::{Deserialize, Serialize};
+use tidegate_cluster::queues::{Outcome, Verdict};
+use tidegate_cluster::{Error, Permit, Settle, Work};
+use tidegate_types::ErrorCode;
+use utoipa::{IntoParams, ToSchema};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::error::ApiError;
+use crate::produce::idempotency_headers::read_key;
+use crate::records::schemas::RawBytes;
+use crate::records::write_jobs::{DeliveryFields, JobWriter, further_fields, raw_value};
+use crate::request::{Json, NoParameters, OptionalJson, Query, QueuePath, VerdictPath};
+use crate::response::counted_body;
+use crate::response::json::JsonBody;
+use crate::schemas::work::{
+    Echo, ExtendItem, NackItem, QueuedRecord, Receive, ReceiveFields, RejectItem, VerdictResult, with_receive_fields,
+    with_verdict_fields,
+};
+use crate::state::ApiState;
+
+const RECEIPT: HeaderName = HeaderName::from_static("receipt");
+const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
+
+pub(super) fn router() -> OpenApiRouter<ApiState> {
+    OpenApiRouter::new()
+        .routes(routes!(receive_records))
+        .routes(routes!(settle_records))
+        .routes(routes!(receive_value))
+        .routes(routes!(settle_record))
+}
+
+with_receive_fields! {
+    /// A worker's request for records. The body can be left out.
+    #[derive(Debug, Default, Deserialize, ToSchema)]
+    #[schema(example = json!({"max_records": 10, "max_wait_ms": 25000}))]
+    struct ReceiveRecords {}
+}
+
+with_verdict_fields! {
+    /// What has become of delivered records. The verdicts are taken in the order of these fields.
+    #[derive(Debug, Deserialize, ToSchema)]
+    #[schema(example = json!({"ack": ["AQAFAGJp3JbXq1xk"]}))]
+    struct SettleRecords {}
+}
+
+/// The header that makes a receive safe to repeat.
+#[derive(Debug, IntoParams)]
+#[into_params(parameter_in = Header)]
+#[expect(dead_code, reason = "it is a schema")]
+struct ReceiveKeyHeader {
+    /// A unique value for the request, such as a UUID. A repeated request with the same key gets the same records while
+    /// their lease lasts. Without a key, a lost response costs its records one lease time and one failure.
+    #[param(rename = "Idempotency-Key", required = false, nullable = false, min_length = 1, max_length = 255)]
+    key: Option<String>,
+}
+
+/// Records under one lease.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(example = json!({"records": [], "lease_ms": 30000, "results": []}))]
+struct ReceivedRecords {
+    /// The records; none if none was ready in time. Those of a key are in their order.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(value_type = Vec<QueuedRecord>, required = true)]
+    records: Vec<()>,
+    /// The length of their lease, in ms.
+    lease_ms: u32,
+    /// One for each receipt of `ack`.
+    results: Vec<VerdictResult>,
+}
+
+/// The results of verdicts.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(example = json!({"results": [{"receipt": "AQAFAGJp3JbXq1xk", "outcome": "ok"}]}))]
+struct SettledRecords {
+    /// One for each verdict, in the order in which they were taken.
+    results: Vec<VerdictResult>,
+}
+
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default)]
+struct ReceiveValueQuery {
+    /// Maximum time to wait for a record, in ms.
+    #[param(nullable = false, minimum = 0, maximum = 55_000, default = 25_000)]
+    max_wait_ms: Option<u64>,
+    /// The length of the lease in ms, in place of the queue's.
+    #[param(nullable = false, minimum = 100, maximum = 43_200_000)]
+    lease_ms: Option<u32>,
+    /// The worker's name, which operators see with its records.
+    #[param(nullable = false, max_length = 128)]
+    worker: Option<String>,
+}
+
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default)]
+struct VerdictQuery {
+    /// For `nack`: the time until the next delivery in ms, in place of the queue's backoff.
+    #[param(nullable = false, minimum = 0, maximum = 2_592_000_000_i64)]
+    delay_ms: Option<u64>,
+    /// For `nack` and `reject`: the reason.
+    #[param(nullable = false)]
+    error: Option<String>,
+    /// For `extend`: the new length of the lease, in ms.
+    #[param(nullable = false, minimum = 100, maximum = 43_200_000)]
+    lease_ms: Option<u32>,
+}
+
+/// Receive records
+///
+/// Leases the next ready records, and waits if there are none. No other worker gets a record while its lease lasts. A
+/// record that is not settled in that time has failed, and is delivered again. The lease is durable, and outlasts the
+/// connection and any node. The caller also needs `read` on the queue's topics.
+#[utoipa::path(
+    post, path = "/v1/queues/{queue}/receive", operation_id = "receiveRecords", tag = "queues",
+    params(QueuePath, ReceiveKeyHeader), request_body(content = ReceiveRecords, content_type = "application/json"),
+    responses((status = 200, description = "The records, possibly none", body = ReceivedRecords))
+)]
+async fn receive_records(
+    state: ApiState,
+    path: QueuePath,
+    _: Query<NoParameters>,
+    headers: HeaderMap,
+    OptionalJson(mut body): OptionalJson<ReceiveRecords>,
+) -> Result<Response, ApiError> {
+    let Receive { request, verdicts, format } =
+        body.value.take_receive().check(read_key(&headers)?, state.limits(), '/')?;
+    let gateway = state.gateway()?;
+    let echo = Echo::of(&verdicts);
+    let received = gateway.receive(&path.queue, &request, verdicts).await?;
+
+    let unsent = gateway.unsent(&received, &request);
+    let own = gateway.clone();
+    let work = Work::Bytes(received.memory.amount());
+    let write = move || {
+        let records = received.jobs.iter().map(|job| &job.record);
+        let mut writer = JobWriter::new(br#"{"records":["#, records, format, own.in_flight())?;
+        received.jobs.iter().try_for_each(|job| writer.push(&job.record, &DeliveryFields::of(job)))?;
+
+        let results = echo.results(&received.outcomes);
+        let rest = ReceivedRecords { records: Vec::new(), lease_ms: received.lease_ms, results };
+        Ok::<_, Error>(writer.finish(&further_fields(&rest)))
+    };
+    let json = gateway.compute(work, write).await??;
+    unsent.keep();
+    Ok((body.ignored, json_response(json)).into_response())
+}
+
+/// A response with this JSON, which the permit counts.
+pub fn json_response((mut json, permit): (Vec<u8>, Permit)) -> Response {
+    json.push(b'\n');
+    let headers = [(CONTENT_TYPE, HeaderValue::from_static("application/json")), (CACHE_CONTROL, NO_STORE)];
+    counted_body::response(HeaderMap::from_iter(headers), json, permit)
+}
+
+/// Settle records
+///
+/// Takes verdicts on delivered records. Each has its own result, and each can be repeated. With status 200, their
+/// effects are durable. An `ack` still counts after its lease, unless another worker has got the record.
+#[utoipa::path(
+    post, path = "/v1/queues/{queue}/settle", operation_id = "settleRecords", tag = "queues", params(QueuePath),
+    request_body(content = SettleRecords, content_type = "application/json"),
+    responses((status = 200, description = "The result of each verdict", body = SettledRecords))
+)]
+async fn settle_records(
+    state: ApiState,
+    path: QueuePath,
+    _: Query<NoParameters>,
+    mut body: Json<SettleRecords>,
+) -> Result<Response, ApiError> {
+    let verdicts = body.value.take_verdicts();
+    let echo = Echo::of(&verdicts);
+    let outcomes = state.gateway()?.settle(&path.queue, verdicts).await?;
+    Ok((body.ignored, JsonBody(SettledRecords { results: echo.results(&outcomes) })).into_response())
+}
+
+/// Receive one value
+///
+/// As `receiveRecords` for one record, whose value is the body. The other headers are those of `fetchValue`.
+#[utoipa::path(
+    post, path = "/v1/queues/{queue}/next", operation_id = "receiveValue", tag = "queues",
+    params(QueuePath, ReceiveValueQuery, ReceiveKeyHeader),
+    responses(
+        (status = 200, description = "The value", body = RawBytes, content_type = "application/octet-stream", headers(
+            ("Receipt" = String, description = "What the worker answers with"),
+            ("Delivery" = u32, description = "One more than the record's failures"),
+            ("Record-Id" = String, description = "The same in each delivery of the record"),
+            ("Record-Topic" = String, description = "The record's topic"),
+            ("Record-Partition" = u32, description = "The record's partition"),
+            ("Record-Offset" = i64, description = "The record's offset"),
+        )),
+        (status = 204, description = "No record was ready in time"),
+    )
+)]
+async fn receive_value(
+    state: ApiState,
+    path: QueuePath,
+    Query(ReceiveValueQuery { max_wait_ms, lease_ms, worker }): Query<ReceiveValueQuery>,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    let fields = ReceiveFields { max_wait_ms, lease_ms, worker, ..ReceiveFields::default() };
+    let Receive { request, .. } = fields.check(read_key(&headers)?, state.limits(), '?')?;
+    let received = state.gateway()?.receive(&path.queue, &request, Vec::new()).await?;
+    let Some(job) = received.jobs.first() else { return Ok(StatusCode::NO_CONTENT.into_response()) };
+
+    let (mut headers, value) = raw_value(job);
+    headers.extend(HeaderValue::from_str(&job.receipt).ok().map(|receipt| (RECEIPT, receipt)));
+    headers.insert(CACHE_CONTROL, NO_STORE);
+    Ok(counted_body::response(headers, value, received.memory))
+}
+
+/// Settle one record
+///
+/// As `settleRecords` for one verdict. Each result but `ok` is a problem, except that a repeated `ack` succeeds.
+#[utoipa::path(
+    post, path = "/v1/queues/{queue}/receipts/{receipt}/{verdict}", operation_id = "settleRecord", tag = "queues",
+    params(QueuePath, VerdictPath, VerdictQuery),
+    responses((status = 204, description = "The verdict is durable"))
+)]
+async fn settle_record(
+    state: ApiState,
+    path: QueuePath,
+    VerdictPath { receipt, verdict }: VerdictPath,
+    Query(VerdictQuery { delay_ms, error, lease_ms }): Query<VerdictQuery>,
+) -> Result<StatusCode, ApiError> {
+    let (verdict, takes): (_, &[_]) = match verdict.as_str() {
+        "ack" => (Verdict::Ack, &[]),
+        "nack" => (Verdict::Nack { delay_ms }, &["delay_ms", "error"]),
+        "reject" => (Verdict::Reject, &["error"]),
+        "extend" => (Verdict::Extend { lease_ms }, &["lease_ms"]),
+        "release" => (Verdict::Release, &[]),
+        _ => return Err(ApiError::new(ErrorCode::RouteNotFound, "a verdict is ack, nack, reject, extend or release")),
+    };
+    let given = [("delay_ms", delay_ms.is_some()), ("error", error.is_some()), ("lease_ms", lease_ms.is_some())];
+    if let Some((name, _)) = given.into_iter().find(|(name, is_given)| *is_given && !takes.contains(name)) {
+        return Err(ApiError::malformed_parameter(name, "it does not belong to this verdict"));
+    }
+
+    let outcomes = state.gateway()?.settle(&path.queue, vec![Settle { receipt, verdict, error }]).await?;
+    let refused = outcomes.into_iter().find(|outcome| (*outcome, verdict) != (Outcome::Finished, Verdict::Ack));
+    refused.and_then(Outcome::error).map_or(Ok(StatusCode::NO_CONTENT), |error| Err(Error::from(error).into()))
+}

@@ -1,6 +1,0 @@
-//! What commands write for people and for programs.
-
-pub mod numbers;
-pub mod output;
-pub mod screen;
-pub(crate) mod table;

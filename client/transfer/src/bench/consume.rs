@@ -1,0 +1,263 @@
+//! The consumers: read pages repeatedly or wait for new records, and read acknowledged records for the comparison.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::future::LocalBoxFuture;
+use parking_lot::Mutex;
+use tidegate_client::Error;
+use tidegate_types::ErrorCode;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use super::connection::{Connection, Node};
+use super::integrity::Digests;
+use super::page::Pages;
+use super::payload::{hash, stamp_of};
+use super::produce::is_temporary;
+use super::progress::Progress;
+use super::schedule::Schedule;
+use super::tally::Tally;
+use super::workers;
+use crate::failure::Failure;
+
+/// How long a fetch waits for records, and so the delay until a consumer ends.
+const WAIT_MS: u64 = 500;
+/// The time limit until acknowledged records can be read.
+const READABLE_MS: u64 = 5_000;
+/// The pause after a temporary error.
+const BACKOFF: Duration = Duration::from_millis(10);
+/// The time limit until all acknowledged records were received.
+const LATEST: Duration = Duration::from_secs(10);
+
+/// The behaviour of consumers.
+#[derive(Debug)]
+pub enum ConsumeMode {
+    /// Read from the start to the end, then start again.
+    Around,
+    /// Read to the end, then wait for new records. Latencies are those of fetches.
+    Follow,
+    /// As `Follow`, up to the offsets in `ends`. Latencies are those of records, from the stamp in their values, which
+    /// counts from `epoch`.
+    Stamps { epoch: Instant, ends: watch::Receiver<Option<Vec<u64>>> },
+}
+
+/// The state that the consumers of a run share.
+#[derive(Debug)]
+pub struct Consuming {
+    pages: Pages,
+    /// The first offset of each partition.
+    starts: Vec<u64>,
+    way: ConsumeMode,
+    schedule: Arc<Schedule>,
+    progress: Arc<Progress>,
+    /// Not held across an `await`.
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    tally: Tally,
+    ended_early: Option<Error>,
+    unseen: u64,
+}
+
+/// The result of a run.
+#[derive(Debug)]
+pub struct Consumed {
+    pub tally: Tally,
+    /// The error that ended the run early.
+    pub ended_early: Option<Error>,
+    /// Acknowledged records that were not received in time.
+    pub unseen: u64,
+    /// With `--rate`: requests that were due and never sent.
+    pub unsent: Option<u64>,
+}
+
+impl Consuming {
+    ///
+    /// # Errors
+    /// None in practice.
+    pub fn new(
+        pages: Pages,
+        starts: Vec<u64>,
+        way: ConsumeMode,
+        schedule: Arc<Schedule>,
+        progress: Arc<Progress>,
+    ) -> Result<Self, Failure> {
+        let tally = Tally::new(schedule.counts_from).map_err(|error| Failure::Local(error.to_string()))?;
+        Ok(Self {
+            pages,
+            starts,
+            way,
+            schedule,
+            progress,
+            state: Mutex::new(State { tally, ended_early: None, unseen: 0 }),
+        })
+    }
+
+    /// Fetches until the schedule ends. Each connection starts with another partition, if there are enough.
+    ///
+    /// # Errors
+    /// Only internal errors. Errors of the server are in the result.
+    pub fn run(self, connections: Vec<Connection>) -> LocalBoxFuture<'static, Result<Consumed, Failure>> {
+        Box::pin(self.run_workers(connections))
+    }
+
+    async fn run_workers(self, connections: Vec<Connection>) -> Result<Consumed, Failure> {
+        let this = Arc::new(self);
+        let mut tasks = JoinSet::new();
+        for (n, connection) in connections.into_iter().enumerate() {
+            let this = Arc::clone(&this);
+            let partition = n % this.starts.len().max(1);
+            tasks.spawn(async move {
+                if let ConsumeMode::Stamps { epoch, ends } = &this.way {
+                    this.watch(connection, partition, *epoch, ends.clone()).await;
+                } else {
+                    this.read(connection, partition).await;
+                }
+            });
+        }
+        workers::join(tasks, &this.schedule).await?;
+        let this = Arc::into_inner(this).ok_or_else(|| Failure::Local("a reader did not end".to_owned()))?;
+        let State { mut tally, ended_early, unseen } = this.state.into_inner();
+        let now = Instant::now();
+        // Consumers of stamped records have no schedule of their own.
+        let unsent = if matches!(this.way, ConsumeMode::Around) { this.schedule.unsent(now) } else { None };
+        if let Some(unsent) = unsent {
+            tally.unsent(unsent, now, 1);
+        }
+        Ok(Consumed { tally, ended_early, unseen, unsent: unsent.map(|unsent| unsent.requests) })
+    }
+
+    async fn read(&self, mut connection: Connection, partition: usize) {
+        let start = self.starts.get(partition).copied().unwrap_or_default();
+        let index = number(partition);
+        let mut offset = start;
+        let wait_ms = if matches!(self.way, ConsumeMode::Around) { 0 } else { WAIT_MS };
+        while let Some(due) = self.schedule.next().await {
+            match self.pages.fetch(&mut connection, index, offset, wait_ms).await {
+                Ok(page) => {
+                    offset = page.next_offset;
+                    self.progress.add(page.records());
+                    // The latency of an empty page only shows the wait for records.
+                    if page.records() > 0 {
+                        self.state.lock().tally.answer(due, Instant::now(), page.records(), page.body.len() as u64);
+                    }
+                    if matches!(self.way, ConsumeMode::Around) && offset >= page.end {
+                        if page.records() == 0 && offset == start {
+                            self.give_up(Error::Input(format!("partition {partition} has no records to read")));
+                            return;
+                        }
+                        offset = start;
+                    }
+                }
+                Err(error) if !self.goes_on_after(&error).await => {
+                    self.give_up(error);
+                    return;
+                }
+                Err(_) => {}
+            }
+        }
+    }
+
+    /// Reads a partition until all acknowledged records were received.
+    async fn watch(
+        &self,
+        mut connection: Connection,
+        partition: usize,
+        epoch: Instant,
+        ends: watch::Receiver<Option<Vec<u64>>>,
+    ) {
+        let mut offset = self.starts.get(partition).copied().unwrap_or_default();
+        let mut give_up_at = None;
+        loop {
+            let end = ends.borrow().as_ref().map(|ends| ends.get(partition).copied().unwrap_or_default());
+            if let Some(end) = end {
+                let deadline = *give_up_at.get_or_insert_with(|| Instant::now() + LATEST);
+                if offset >= end {
+                    return;
+                }
+                if Instant::now() >= deadline || self.schedule.stopped_by().is_some() {
+                    self.state.lock().unseen += end - offset;
+                    return;
+                }
+            } else if ends.has_changed().is_err() {
+                return;
+            }
+            match self.pages.fetch(&mut connection, number(partition), offset, WAIT_MS).await {
+                Ok(page) => {
+                    let now = Instant::now();
+                    let mut state = self.state.lock();
+                    let outcome = page.read(|_, value| {
+                        if let Some(stamp) = stamp_of(value) {
+                            state.tally.seen(epoch + Duration::from_nanos(stamp), now, value.len() as u64);
+                        }
+                    });
+                    drop(state);
+                    if let Err(error) = outcome {
+                        return self.give_up(error);
+                    }
+                    offset = page.next_offset;
+                }
+                Err(error) if !self.goes_on_after(&error).await => return self.give_up(error),
+                Err(_) => {}
+            }
+        }
+    }
+
+    async fn goes_on_after(&self, error: &Error) -> bool {
+        if !is_temporary(error) {
+            return false;
+        }
+        self.state.lock().tally.error(error);
+        tokio::time::sleep(BACKOFF).await;
+        true
+    }
+
+    fn give_up(&self, error: Error) {
+        let mut state = self.state.lock();
+        state.tally.error(&error);
+        state.ended_early.get_or_insert(error);
+        self.schedule.end();
+    }
+}
+
+fn number(partition: usize) -> u32 {
+    u32::try_from(partition).unwrap_or(u32::MAX)
+}
+
+fn is_gone(code: Option<ErrorCode>) -> bool {
+    matches!(code, Some(ErrorCode::OffsetOutOfRange | ErrorCode::PartitionNotFound | ErrorCode::TopicNotFound))
+}
+
+/// Reads the acknowledged records in `expected`. Missing records are no error here, but a difference.
+///
+/// # Errors
+/// Those of any call.
+pub fn read_back<'a>(
+    node: &'a Node,
+    pages: &'a Pages,
+    expected: &'a Digests,
+) -> LocalBoxFuture<'a, Result<Digests, Failure>> {
+    Box::pin(async move {
+        let mut read = expected.to_read();
+        let mut connection = node.senders(1).pop().ok_or_else(|| Failure::Local("no connection".to_owned()))?;
+        for (partition, start, end) in expected.spans() {
+            let mut offset = start;
+            while offset < end {
+                // With acks=leader, a record is acknowledged before it can be read.
+                let page = match pages.fetch(&mut connection, partition, offset, READABLE_MS).await {
+                    Err(Error::Problem(problem)) if is_gone(problem.known_code()) => break,
+                    page => page?,
+                };
+                page.read(|offset, value| read.read(partition, offset, hash(value)))?;
+                if page.next_offset == offset {
+                    break;
+                }
+                offset = page.next_offset;
+            }
+        }
+        Ok(read)
+    })
+}

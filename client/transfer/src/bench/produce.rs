@@ -1,0 +1,284 @@
+//! The producers: send bodies from the pool or with stamps, and record the acknowledgements.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use futures_util::future::LocalBoxFuture;
+use hyper::Method;
+use parking_lot::Mutex;
+use serde::Deserialize;
+use tidegate_client::{AppendedBatches, Error, batch};
+use tokio::task::JoinSet;
+
+use super::connection::{Answer, Call, Connection, Node, unexpected};
+use super::integrity::Digests;
+use super::payload::{Body, Shape, ValueShape};
+use super::progress::Progress;
+use super::schedule::Schedule;
+use super::tally::Tally;
+use super::workers;
+use crate::failure::Failure;
+
+/// The pause after a temporary error.
+const BACKOFF: Duration = Duration::from_millis(10);
+
+/// The source of bodies.
+#[derive(Debug)]
+pub enum Source {
+    /// Prepared bodies, which are sent in turn.
+    Pool(Vec<Body>),
+    /// New bodies. Each value's stamp is its due time in nanoseconds since the given instant.
+    Stamped(Instant),
+}
+
+/// The target of records.
+#[derive(Debug)]
+pub struct Target<'a> {
+    pub node: &'a Node,
+    pub topic: &'a str,
+    pub partitions: u32,
+}
+
+/// The state that the producers of a run share.
+#[derive(Debug)]
+pub struct Producing {
+    shape: Shape,
+    source: Source,
+    acks: AcksName,
+    /// The request of each partition.
+    calls: Vec<Call>,
+    schedule: Arc<Schedule>,
+    progress: Arc<Progress>,
+    /// The number of started requests. It selects the body and the partition.
+    begun: AtomicU64,
+    /// Not held across an `await`.
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    tally: Tally,
+    digests: Digests,
+    ended_early: Option<Error>,
+}
+
+impl State {
+    /// With `--rate`, a failed request counts as a latency up to now.
+    fn failed(&mut self, error: &Error, due: Instant, is_open_loop: bool) {
+        self.tally.error(error);
+        if is_open_loop {
+            self.tally.waited(due, Instant::now(), 1);
+        }
+    }
+}
+
+/// The result of a run.
+#[derive(Debug)]
+pub struct Produced {
+    pub tally: Tally,
+    pub digests: Digests,
+    /// The error that ended the run early.
+    pub ended_early: Option<Error>,
+    /// With `--rate`: requests that were due and never sent.
+    pub unsent: Option<u64>,
+}
+
+impl Producing {
+    ///
+    /// # Errors
+    /// If the topic's name cannot be part of a path.
+    pub fn new(
+        target: &Target<'_>,
+        shape: Shape,
+        source: Source,
+        acks: AcksName,
+        schedule: Arc<Schedule>,
+        progress: Arc<Progress>,
+    ) -> Result<Self, Failure> {
+        let Target { node, topic, partitions } = *target;
+        let call = |partition: u32| {
+            let query = acks.query();
+            let (target, content_type) = match shape.form() {
+                ValueShape::Json => {
+                    (format!("/v1/topics/{topic}/partitions/{partition}/records{query}"), "application/json")
+                }
+                ValueShape::Batches => {
+                    (format!("/v1/topics/{topic}/partitions/{partition}/batches{query}"), batch::MEDIA_TYPE)
+                }
+                // Lines do not name a partition, so the server writes them together.
+                ValueShape::Ndjson => (format!("/v1/topics/{topic}/records/stream{query}"), "application/x-ndjson"),
+                ValueShape::Raw => {
+                    let joint = if query.is_empty() { "?" } else { "&" };
+                    (format!("/v1/topics/{topic}/raw{query}{joint}partition={partition}"), "application/json")
+                }
+            };
+            node.call(Method::POST, &target, Some(content_type))
+        };
+        let calls = (0..partitions).map(call).collect::<Result<_, _>>()?;
+        let tally = Tally::new(schedule.counts_from).map_err(|error| Failure::Local(error.to_string()))?;
+        let state = Mutex::new(State { tally, digests: Digests::default(), ended_early: None });
+        Ok(Self { shape, source, acks, calls, schedule, progress, begun: AtomicU64::new(0), state })
+    }
+
+    /// Sends until the schedule ends, with one request at a time for each of `senders`.
+    ///
+    /// # Errors
+    /// Only internal errors. Errors of the server are in the result.
+    pub fn run(self, senders: Vec<Connection>) -> LocalBoxFuture<'static, Result<Produced, Failure>> {
+        Box::pin(self.run_workers(senders))
+    }
+
+    async fn run_workers(self, senders: Vec<Connection>) -> Result<Produced, Failure> {
+        let this = Arc::new(self);
+        let mut tasks = JoinSet::new();
+        for sender in senders {
+            let this = Arc::clone(&this);
+            tasks.spawn(async move { this.send_all(sender).await });
+        }
+        workers::join(tasks, &this.schedule).await?;
+        // All senders have ended, so this is the only reference.
+        let this = Arc::into_inner(this).ok_or_else(|| Failure::Local("a sender did not end".to_owned()))?;
+        let State { mut tally, digests, ended_early } = this.state.into_inner();
+        let now = Instant::now();
+        let unsent = this.schedule.unsent(now);
+        if let Some(unsent) = unsent {
+            tally.unsent(unsent, now, 1);
+        }
+        let unsent = unsent.map(|unsent| unsent.requests);
+        Ok(Produced { tally, digests, ended_early, unsent })
+    }
+
+    async fn send_all(&self, mut sender: Connection) {
+        while let Some(due) = self.schedule.next().await {
+            let n = self.begun.fetch_add(1, Ordering::Relaxed);
+            let partition = usize::try_from(n % self.calls.len() as u64).unwrap_or_default();
+            match self.send(&mut sender, n, partition, due).await {
+                Ok(()) => {}
+                Err(error) if is_temporary(&error) => {
+                    self.state.lock().failed(&error, due, self.schedule.is_open_loop());
+                    if matches!(error, Error::Problem(_)) {
+                        tokio::time::sleep(BACKOFF).await;
+                    }
+                }
+                Err(error) => {
+                    let mut state = self.state.lock();
+                    state.failed(&error, due, self.schedule.is_open_loop());
+                    state.ended_early.get_or_insert(error);
+                    self.schedule.end();
+                }
+            }
+        }
+    }
+
+    async fn send(&self, sender: &mut Connection, n: u64, partition: usize, due: Instant) -> Result<(), Error> {
+        let made;
+        let body = match &self.source {
+            Source::Pool(pool) => &pool[usize::try_from(n % pool.len() as u64).unwrap_or_default()],
+            Source::Stamped(epoch) => {
+                let stamp = u64::try_from(due.saturating_duration_since(*epoch).as_nanos()).unwrap_or(u64::MAX);
+                let first_index = usize::try_from(n).unwrap_or_default().wrapping_mul(self.shape.records());
+                made =
+                    self.shape.body(first_index, |_| stamp).map_err(|failure| Error::Input(format!("{failure:?}")))?;
+                &made
+            }
+        };
+        let answer = sender.exchange(&self.calls[partition], body.bytes.clone()).await?;
+        let now = Instant::now();
+        let position = self.position(&answer, partition, body.hashes.len())?;
+        self.progress.add(body.hashes.len() as u64);
+        let mut state = self.state.lock();
+        state.tally.answer(due, now, body.hashes.len() as u64, body.bytes.len() as u64);
+        if let Some((partition, base)) = position {
+            state.digests.acknowledge(partition, base, &body.hashes);
+        }
+        Ok(())
+    }
+
+    /// Returns the partition and first offset of the acknowledged records, if the response has them.
+    fn position(&self, answer: &Answer, partition: usize, records: usize) -> Result<Option<(u32, u64)>, Error> {
+        let not_sent = || unexpected("its offsets are not those of the records that were sent");
+        match self.shape.form() {
+            _ if self.acks == AcksName::None => Ok(None),
+            // The response only has the last offset of the stream.
+            ValueShape::Ndjson => Ok(None),
+            ValueShape::Json | ValueShape::Raw => {
+                let Results { results } =
+                    serde_json::from_slice(&answer.body).map_err(|error| unexpected(&error.to_string()))?;
+                let first = results.first().ok_or_else(not_sent)?;
+                let partition = first.partition;
+                let base = first.offset;
+                let follow = results
+                    .iter()
+                    .zip(base..)
+                    .all(|(result, offset)| (result.partition, result.offset) == (partition, offset));
+                if follow && results.len() == records { Ok(Some((partition, base))) } else { Err(not_sent()) }
+            }
+            ValueShape::Batches => {
+                let appended: AppendedBatches =
+                    serde_json::from_slice(&answer.body).map_err(|error| unexpected(&error.to_string()))?;
+                let (base, last) = appended.base_offset.zip(appended.last_offset).ok_or_else(not_sent)?;
+                let all_there = base.checked_add(records as u64) == last.checked_add(1);
+                if all_there { Ok(Some((u32::try_from(partition).unwrap_or_default(), base))) } else { Err(not_sent()) }
+            }
+        }
+    }
+}
+
+/// The needed fields of a response.
+#[derive(Debug, Deserialize)]
+struct Results {
+    results: Vec<Stands>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Stands {
+    partition: u32,
+    offset: u64,
+}
+
+/// Whether the error is temporary.
+pub fn is_temporary(error: &Error) -> bool {
+    match error {
+        Error::Problem(problem) => problem.retryable,
+        Error::Timeout(_) | Error::Broken(_) => true,
+        Error::Connect { .. }
+        | Error::Certificate { .. }
+        | Error::Address { .. }
+        | Error::Input(_)
+        | Error::Answer { .. } => false,
+    }
+}
+
+/// When a produce is answered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum, serde::Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum AcksName {
+    /// When the topic's durability holds
+    All,
+    /// When the leader has written the records
+    Leader,
+    /// Without waiting for the write. There are no offsets, so the records are not checked
+    None,
+}
+
+impl From<AcksName> for tidegate_client::Acks {
+    fn from(name: AcksName) -> Self {
+        match name {
+            AcksName::All => Self::All,
+            AcksName::Leader => Self::Leader,
+            AcksName::None => Self::None,
+        }
+    }
+}
+
+impl AcksName {
+    /// Returns the query of a produce request.
+    pub const fn query(self) -> &'static str {
+        match self {
+            Self::All => "",
+            Self::Leader => "?acks=leader",
+            Self::None => "?acks=none",
+        }
+    }
+}

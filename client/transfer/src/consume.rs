@@ -1,0 +1,142 @@
+//! The loops of `consume` and `tail`: they copy records from a reader or a group to the output.
+
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
+use tidegate_client::{Client, GroupConsumer, GroupGap};
+use tokio::time::Instant;
+
+use crate::failure::Failure;
+use crate::record::position::PositionArgument;
+use crate::record::read::{Event, Reader};
+use crate::record::show::Show;
+use crate::terminal::numbers::gap;
+use crate::terminal::output::Output;
+
+/// How long one poll waits for records.
+const WAIT: Duration = Duration::from_secs(25);
+/// How long a member without partitions waits for some, if it does not follow the topic.
+const ASSIGNMENT_WAIT: Duration = Duration::from_secs(5);
+/// The pause before a poll is repeated.
+const RETRY_AFTER: Duration = Duration::from_millis(500);
+/// How long a failed poll is repeated without `--follow`.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Writes the reader's records, `limit` at most. Flushes the output before it waits.
+pub fn copy<'a>(
+    reader: &'a mut Reader,
+    output: &'a Output,
+    show: &'a mut Show<'_>,
+    limit: Option<u64>,
+) -> LocalBoxFuture<'a, Result<(), Failure>> {
+    Box::pin(async move {
+        let is_complete = |show: &Show<'_>| limit.is_some_and(|limit| show.written() >= limit);
+        let mut is_retrying = false;
+        while !is_complete(show) {
+            let event = match reader.next_event().now_or_never() {
+                Some(event) => event?,
+                None => {
+                    show.flush()?;
+                    reader.next_event().await?
+                }
+            };
+            match event {
+                None => break,
+                Some(Event::Page(page)) => {
+                    is_retrying = false;
+                    for record in &page.records {
+                        if is_complete(show) {
+                            break;
+                        }
+                        show.record(record)?;
+                    }
+                }
+                Some(Event::Retry(reason)) => {
+                    if !is_retrying {
+                        output.note(&format!("{reason}; trying again"));
+                    }
+                    is_retrying = true;
+                }
+            }
+        }
+        Ok(())
+    })
+}
+
+/// What a member reads.
+#[derive(Debug)]
+pub struct Reading<'a> {
+    pub group: &'a str,
+    pub topic: &'a str,
+    pub filter: Option<&'a str>,
+    /// The start or the end, if the group has not read the topic before.
+    pub from: PositionArgument,
+    /// Whether to wait for new records.
+    pub follow: bool,
+    /// The most records.
+    pub limit: Option<u64>,
+}
+
+pub fn copy_from_group<'a>(
+    client: &'a Client,
+    consumer: &'a mut GroupConsumer,
+    reading: &'a Reading<'_>,
+    output: &'a Output,
+    show: &'a mut Show<'_>,
+) -> LocalBoxFuture<'a, Result<(), Failure>> {
+    Box::pin(async move {
+        let mut has_joined = false;
+        let mut failing_since = None;
+        loop {
+            show.flush()?;
+            let left = reading.limit.map(|limit| limit.saturating_sub(show.written()));
+            if left == Some(0) {
+                return Ok(());
+            }
+
+            // A poll that was fetched ahead may return without waiting, so a signal needs this chance.
+            tokio::task::yield_now().await;
+            consumer.limit_records(left);
+            let before = consumer.positions().to_vec();
+            let wait = match (reading.follow, before.is_empty()) {
+                (true, _) => WAIT,
+                (false, true) if has_joined => ASSIGNMENT_WAIT,
+                (false, _) => Duration::ZERO,
+            };
+            let started = Instant::now();
+            let polled = match consumer.poll(wait).await {
+                Ok(polled) => polled,
+                Err(error) if has_joined && error.may_pass() => {
+                    let since = failing_since.unwrap_or(started);
+                    if !reading.follow && since.elapsed() >= RETRY_TIMEOUT {
+                        return Err(error.into());
+                    }
+                    if failing_since.is_none() {
+                        output.note(&format!("{error}; trying again"));
+                    }
+                    failing_since = Some(since);
+                    tokio::time::sleep(RETRY_AFTER.max(error.retry_after())).await;
+                    continue;
+                }
+                Err(error) => return Err(error.into()),
+            };
+            failing_since = None;
+            for GroupGap { partition: at, from_offset, to_offset } in &polled.skipped {
+                output.note(&format!("{}-{}: {}", at.topic, at.partition, gap(*from_offset, *to_offset)));
+            }
+            for record in &polled.records {
+                show.record(&record.record)?;
+            }
+            if polled.records.is_empty() && !reading.follow && has_joined && consumer.positions() == before {
+                if before.is_empty()
+                    && client.describe_group(reading.group).await.is_ok_and(|group| group.members.len() > 1)
+                {
+                    output.note("other members of the group have all partitions");
+                }
+                return Ok(());
+            }
+            has_joined = true;
+        }
+    })
+}

@@ -1,0 +1,213 @@
+//! The configuration of a [`RaftQuorum`](super::RaftQuorum).
+
+use std::time::Duration;
+
+use openraft::{Config, SnapshotPolicy};
+use tidegate_cluster::metadata::image::ClusterSecret;
+use tidegate_cluster::metadata::quorum::QuorumError;
+use tidegate_types::ClusterId;
+
+/// Timeouts of the quorum, by the monotonic clock.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RaftTimeouts {
+    /// The interval between two heartbeats of the leader.
+    pub heartbeat: Duration,
+    /// The voter with the lowest id calls an election if it has heard nothing from the leader for this time. The others
+    /// wait longer.
+    pub election: Duration,
+    /// For the answer to a request for a vote, including the connection.
+    pub vote_call: Duration,
+    /// For sending a part of a snapshot, and for installing the snapshot after the last one.
+    pub snapshot_call: Duration,
+    /// For a command, until [`QuorumError::Timeout`].
+    pub propose: Duration,
+    /// For a sole voter to become the leader when it starts.
+    pub start: Duration,
+}
+
+impl Default for RaftTimeouts {
+    fn default() -> Self {
+        Self::with_election(Duration::from_millis(600))
+    }
+}
+
+impl RaftTimeouts {
+    /// Timeouts in proportion to that of an election: a sixth of it between heartbeats, and a third for a vote.
+    pub fn with_election(election: Duration) -> Self {
+        Self {
+            heartbeat: election / 6,
+            election,
+            vote_call: election / 3,
+            snapshot_call: Duration::from_secs(30),
+            propose: Duration::from_secs(10).max(8 * election),
+            start: Duration::from_secs(30),
+        }
+    }
+
+    /// The time after the last message of the leader in which a voter refuses to vote. It ends before the first voter
+    /// calls an election.
+    pub(super) fn lease(&self) -> Duration {
+        self.election - self.heartbeat / 2
+    }
+
+    /// How long a voter that has restarted waits for voters that do not answer, before it takes part in an election
+    /// without them.
+    pub(super) fn start_grace(&self) -> Duration {
+        self.election * 8
+    }
+
+    /// The time without a message of the leader after which a voter calls an election. `rank` counts the other voters
+    /// with lower ids, without the leader. `draw` is random. The ranges of two ranks do not overlap.
+    pub(super) fn election_after(&self, rank: usize, draw: u8) -> Duration {
+        let rank = u32::try_from(rank).unwrap_or(u32::MAX);
+        self.election + 2 * self.heartbeat * rank + self.heartbeat * 3 / 2 * u32::from(draw) / u32::from(u8::MAX)
+    }
+
+    /// The time without an answer of a majority after which a leader is no controller any more.
+    pub(super) fn demotion(&self) -> Duration {
+        2 * self.lease()
+    }
+
+    /// The time that an election may take besides the network: each of its steps waits for a disk, which this node
+    /// knows by its `last_write`. It grows with the number of `attempts` that have elected nobody.
+    pub(super) fn slack(&self, last_write: Duration, attempts: u32) -> Duration {
+        let backoff = self.election * ((1 << attempts.clamp(1, 4)) / 2 - 1);
+        (4 * last_write + backoff).min(32 * self.election)
+    }
+
+    /// The duration of one write after which the disk of a leader counts as stalled. The leader then lets the others
+    /// elect one of them.
+    pub(super) fn stall(&self, last_write: Duration) -> Duration {
+        8 * self.election + self.slack(last_write, 0)
+    }
+
+    pub(super) fn validate(&self) -> Result<(), QuorumError> {
+        // If a candidate began a new term before its request to a dead voter has failed, no candidate could ever win.
+        if self.election < 2 * self.vote_call {
+            return Err(QuorumError::Start(
+                "the election timeout must be at least twice the timeout of a vote".to_owned(),
+            ));
+        }
+        if self.election < 4 * self.heartbeat {
+            return Err(QuorumError::Start(
+                "the election timeout must be at least four heartbeat intervals".to_owned(),
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// When a snapshot replaces old entries of the log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RaftSnapshotPolicy {
+    /// Entries after which a snapshot is made and old entries are removed.
+    pub snapshot_after: u64,
+    /// Entries that are kept although the snapshot contains them, for nodes that are a little behind.
+    pub keep: u64,
+}
+
+impl Default for RaftSnapshotPolicy {
+    fn default() -> Self {
+        Self { snapshot_after: 5_000, keep: 1_000 }
+    }
+}
+
+/// What a node with an empty store does.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Bootstrap {
+    /// It creates a cluster of one voter. The caller draws both values at random. Later starts ignore them.
+    Found {
+        /// The id of the cluster.
+        cluster_id: ClusterId,
+        /// The secret of the cluster.
+        secret: ClusterSecret,
+    },
+    /// It waits until a cluster adds it, or until [`RaftQuorum::found`](super::RaftQuorum::found) is called.
+    WaitToBeAdded,
+}
+
+/// The configuration of a [`RaftQuorum`](super::RaftQuorum).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RaftConfig {
+    /// The address of this node for its peers; `None` if it accepts no peers.
+    pub peer_address: Option<String>,
+    /// What to do with an empty store.
+    pub first_start: Bootstrap,
+    /// Timeouts.
+    pub timings: RaftTimeouts,
+    /// When a snapshot replaces old entries of the log.
+    pub compaction: RaftSnapshotPolicy,
+}
+
+impl RaftConfig {
+    /// The same configuration for openraft.
+    pub(super) fn to_openraft(&self) -> Result<Config, QuorumError> {
+        let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+        let lease = self.timings.lease();
+        let heartbeat = self.timings.heartbeat;
+        let config = Config {
+            cluster_name: "tidegate".to_owned(),
+            // The module `elections` sends heartbeats and calls elections. openraft 0.9.25 still uses these three
+            // values: the first as the timeout of a call with entries, the second as that of a vote, the third as the
+            // lease.
+            enable_heartbeat: false,
+            enable_elect: false,
+            heartbeat_interval: millis(lease - heartbeat),
+            election_timeout_min: millis(lease - heartbeat / 2),
+            election_timeout_max: millis(lease),
+            install_snapshot_timeout: millis(self.timings.snapshot_call),
+            snapshot_policy: SnapshotPolicy::LogsSinceLast(self.compaction.snapshot_after),
+            max_in_snapshot_log_to_keep: self.compaction.keep,
+            // A node that is further behind gets the snapshot, because the log may no longer have the entries that it
+            // needs.
+            replication_lag_threshold: self.compaction.snapshot_after.saturating_add(self.compaction.keep),
+            ..Config::default()
+        };
+        config.validate().map_err(|error| QuorumError::Start(error.to_string()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Candidates that began new terms before their calls to a dead voter have failed would never win. Such timeouts
+    /// are refused.
+    #[test]
+    fn trap_a_vote_must_end_before_the_next_election() {
+        let base = RaftTimeouts::default();
+        assert_eq!(base.validate(), Ok(()));
+        for timeouts in [
+            RaftTimeouts { vote_call: base.election, ..base.clone() },
+            RaftTimeouts { heartbeat: base.election, ..base.clone() },
+        ] {
+            assert!(timeouts.validate().is_err(), "{timeouts:?}");
+        }
+    }
+
+    /// openraft draws its election timeout once for each process, so two voters can tie again and again. Here each
+    /// election has a new draw, the ranges of two voters do not overlap, and the lease ends before all of them.
+    #[test]
+    fn trap_election_timeouts_cannot_tie() {
+        let timeouts = RaftTimeouts::default();
+        let range = |rank| [0, u8::MAX].map(|draw| timeouts.election_after(rank, draw).as_millis());
+        assert_eq!([range(0), range(1), range(2)], [[600, 750], [800, 950], [1_000, 1_150]]);
+        assert!(timeouts.lease() < timeouts.election_after(0, 0));
+    }
+
+    /// Elections wait longer on a slow disk and after each failure, up to a limit.
+    #[test]
+    fn timers_back_off() {
+        let timeouts = RaftTimeouts::default();
+        let slack = |write_ms, attempts| timeouts.slack(Duration::from_millis(write_ms), attempts).as_millis();
+        assert_eq!([0, 1, 2, 3, 4, u32::MAX].map(|attempts| slack(0, attempts)), [0, 0, 600, 1_800, 4_200, 4_200]);
+        assert_eq!([1, 1_500, 60_000].map(|write_ms| slack(write_ms, 0)), [4, 6_000, 19_200]);
+    }
+
+    /// With openraft's feature `single-term-leader`, two votes of the same term cannot be compared, and a tie has no
+    /// winner.
+    #[test]
+    fn trap_votes_of_one_term_are_ordered() {
+        assert!(openraft::Vote::new(7, 1_u64) < openraft::Vote::new(7, 2));
+    }
+}

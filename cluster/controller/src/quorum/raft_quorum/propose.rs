@@ -1,0 +1,156 @@
+//! Brings a command to the leader of the quorum, and waits for its result.
+//!
+//! A command is repeated only if it has certainly reached no log. Otherwise the caller gets [`QuorumError::Timeout`]
+//! and decides.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use openraft::error::RaftError;
+use serde::{Deserialize, Serialize};
+use tidegate_cluster::metadata::command::{Command, CommandResult};
+use tidegate_cluster::metadata::quorum::QuorumError;
+use tidegate_cluster::peer::message::{Kind, PeerError, PeerRequest, json, parse};
+use tidegate_types::NodeId;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::{RaftQuorum, stopped};
+
+/// The pause before the next attempt to reach the leader, unless another leader is elected before.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// A result, and the metadata version that it was decided in.
+#[derive(Debug, Serialize, Deserialize)]
+struct Decided {
+    result: CommandResult,
+    version: u64,
+}
+
+impl RaftQuorum {
+    pub(super) async fn write(&self, command: Command) -> Result<CommandResult, QuorumError> {
+        let command = &command;
+        let written = async {
+            // The leader may be an older program, which cannot read the command. This node may also lag behind an
+            // upgrade.
+            if self.refuse_too_new(command).is_some() {
+                self.catch_up().await?;
+                if let Some(refusal) = self.refuse_too_new(command) {
+                    return Ok(refusal.result);
+                }
+            }
+
+            let decided = self.on_leader(|leader| self.write_by(leader, command)).await?;
+            self.published.clone().wait_for(|published| published.version >= decided.version).await.map_err(stopped)?;
+            Ok(decided.result)
+        };
+        timeout(self.config.timings.propose, written).await.map_err(|_| QuorumError::Timeout)?
+    }
+
+    /// Gets the index of the last committed entry from the leader, and waits until this node has applied it.
+    pub(super) async fn catch_up(&self) -> Result<u64, QuorumError> {
+        let ask = |leader| async move {
+            if leader == self.me.node_id {
+                self.read_barrier().await
+            } else {
+                self.pass_on(leader, Kind::Barrier, &()).await
+            }
+        };
+        let caught_up = async {
+            let index = self.on_leader(ask).await?;
+            self.published.clone().wait_for(|published| published.version >= index).await.map_err(stopped)?;
+            Ok(index)
+        };
+        timeout(self.config.timings.propose, caught_up).await.map_err(|_| QuorumError::Timeout)?
+    }
+
+    /// Runs `call` with the leader's id. Repeats it while it returns [`QuorumError::NotLeader`], for half of the time
+    /// of a command.
+    pub(crate) async fn on_leader<T, F>(&self, call: impl Fn(NodeId) -> F) -> Result<T, QuorumError>
+    where
+        F: Future<Output = Result<T, QuorumError>>,
+    {
+        let mut leaders = self.leaders();
+        let deadline = Instant::now() + self.config.timings.propose / 2;
+        loop {
+            self.raft.metrics().borrow().running_state.clone().map_err(stopped)?;
+            let leader = *leaders.borrow_and_update();
+            if let Some(leader) = leader {
+                let result = tokio::select! {
+                    biased;
+                    result = call(leader) => result,
+                    // A leader that is paused or cut off does not answer.
+                    _ = leaders.wait_for(|now| now.is_some_and(|now| now != leader)) => Err(QuorumError::Timeout),
+                };
+                if !matches!(result, Err(QuorumError::NotLeader { .. })) {
+                    return result;
+                }
+            }
+            if Instant::now() >= deadline {
+                return Err(QuorumError::NotLeader { leader: None });
+            }
+            let _ = timeout_at(Instant::now() + RETRY_PAUSE, leaders.changed()).await;
+        }
+    }
+
+    /// Passes a call to the leader, whose reply is a result.
+    pub(crate) async fn pass_on<T: serde::de::DeserializeOwned>(
+        &self,
+        leader: NodeId,
+        kind: Kind,
+        call: &impl Serialize,
+    ) -> Result<T, QuorumError> {
+        let client = self.client(leader).ok_or(QuorumError::NotLeader { leader: None })?;
+        match client.call_json::<Result<T, QuorumError>>(kind, call, self.config.timings.propose).await {
+            // `Stopped` must mean the store of this node.
+            Ok(Err(QuorumError::Stopped(_) | QuorumError::Start(_))) => Err(QuorumError::Timeout),
+            Ok(reply) => reply,
+            Err(error) if error.may_have_effect() => Err(QuorumError::Timeout),
+            Err(_) => Err(QuorumError::NotLeader { leader: None }),
+        }
+    }
+
+    /// # Errors
+    /// [`QuorumError::NotLeader`] unless this node is the active controller.
+    pub(crate) fn check_leading(&self) -> Result<(), QuorumError> {
+        let leader = *self.leaders().borrow();
+        if leader == Some(self.me.node_id) { Ok(()) } else { Err(QuorumError::NotLeader { leader }) }
+    }
+
+    pub(super) async fn answer_proposal(&self, request: &PeerRequest) -> Result<Bytes, PeerError> {
+        if !self.is_member(request.from) {
+            return Err(PeerError::UnknownStore);
+        }
+        Ok(json(&self.write_here(parse(&request.body)?).await))
+    }
+
+    /// The refusal of a command that needs a higher cluster version than this node has applied.
+    fn refuse_too_new(&self, command: &Command) -> Option<Decided> {
+        let published = self.published.borrow();
+        let rejection = command.rejection_at(published.image.cluster_version)?;
+        Some(Decided { result: CommandResult::Refused(rejection), version: published.version })
+    }
+
+    async fn write_by(&self, leader: NodeId, command: &Command) -> Result<Decided, QuorumError> {
+        if leader == self.me.node_id {
+            self.write_here(command.clone()).await
+        } else {
+            self.pass_on(leader, Kind::Propose, command).await
+        }
+    }
+
+    async fn write_here(&self, command: Command) -> Result<Decided, QuorumError> {
+        self.check_leading()?;
+        // Not even as a rejected command may it reach the log: an older program could not read the entry.
+        if let Some(refusal) = self.refuse_too_new(&command) {
+            return Ok(refusal);
+        }
+        let start = Instant::now();
+        let response = self.raft.client_write(command).await.map_err(|error| match error {
+            // This node has lost its leadership. Another node may have the entry, and commit it.
+            RaftError::APIError(_) => QuorumError::Timeout,
+            RaftError::Fatal(fatal) => stopped(fatal),
+        })?;
+        metrics::histogram!("tidegate_raft_commit_seconds").record(start.elapsed());
+        Ok(Decided { result: response.data, version: response.log_id.index })
+    }
+}

@@ -1,0 +1,79 @@
+//! Restores lost metadata of a cluster with one node from its partition directories. Topics keep their ids, so that
+//! their partitions still belong to them.
+
+use std::sync::Arc;
+
+use tidegate_cluster::metadata::command::{Command, CommandResult};
+use tidegate_cluster::metadata::image::{ClusterSecret, NodeProcess};
+use tidegate_cluster::metadata::quorum::{MetadataQuorum as _, QuorumError};
+use tidegate_cluster::peer::NoPeers;
+use tidegate_storage::inspect::LostMetadata;
+use tidegate_storage::kv::KvStore;
+use tidegate_types::Timestamp;
+use uuid::Uuid;
+
+use super::quorum::{Bootstrap, RaftConfig, RaftQuorum, RaftSnapshotPolicy, RaftTimeouts};
+
+/// The configs of restored topics. Their own configs are lost, and the defaults might delete their records.
+pub const CONFIG: [(&str, &str); 3] = [("cleanup.policy", "delete"), ("retention.bytes", "-1"), ("retention.ms", "-1")];
+
+/// Writes the topics of `lost` to an empty store and closes it.
+///
+/// # Errors
+/// [`QuorumError`]. The store is closed then too.
+pub async fn rebuild(
+    lost: &LostMetadata,
+    kv: KvStore,
+    secret: ClusterSecret,
+    now: Timestamp,
+) -> Result<(), QuorumError> {
+    let config = RaftConfig {
+        peer_address: None,
+        first_start: Bootstrap::Found { cluster_id: lost.cluster_id(), secret },
+        timings: RaftTimeouts::default(),
+        compaction: RaftSnapshotPolicy::default(),
+    };
+    let quorum = RaftQuorum::start(config, Arc::new(kv), Arc::new(NoPeers)).await?;
+    let written = write(lost, &quorum, now).await;
+    quorum.shutdown().await;
+    written
+}
+
+async fn write(lost: &LostMetadata, quorum: &RaftQuorum, now: Timestamp) -> Result<(), QuorumError> {
+    let identity = lost.identity();
+    let node = Command::RegisterNode {
+        node_id: identity.node_id,
+        // The node registers its real address when it starts.
+        client_address: "127.0.0.1:8080".to_owned(),
+        peer_address: None,
+        rack: None,
+        directory_id: identity.directory_id,
+        process: NodeProcess::new(Uuid::new_v4()),
+    };
+    let since = commit(quorum, node).await?;
+    // Only a node that is online leads the new partitions, and only the epochs of a leader can be raised.
+    let online = Command::UnfenceNode { node_id: identity.node_id, since, lost: Vec::new(), failed: Vec::new() };
+    let topics = lost.topics().iter().map(|topic| Command::CreateTopic {
+        id: topic.id,
+        name: topic.name.clone(),
+        created_at: now,
+        assignments: vec![vec![identity.node_id]; topic.partitions as usize],
+        replication_factor: 1,
+        overrides: CONFIG.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
+        saved_id: None,
+        owner: None,
+    });
+    let epochs = Command::RaiseLeaderEpochs { leader: identity.node_id, above: lost.last_epoch() };
+    for command in std::iter::once(online).chain(topics).chain([epochs]) {
+        commit(quorum, command).await?;
+    }
+    Ok(())
+}
+
+/// Returns the index of the command's entry. A rejection is an error.
+async fn commit(quorum: &RaftQuorum, command: Command) -> Result<u64, QuorumError> {
+    match quorum.propose(command).await? {
+        CommandResult::Done { version } => Ok(version),
+        CommandResult::Refused(refusal) => Err(QuorumError::Start(refusal.to_string())),
+    }
+}

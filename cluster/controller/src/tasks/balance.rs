@@ -1,0 +1,92 @@
+//! When the controller gives partitions back to their preferred leaders: at a fixed interval, and soon after a node has
+//! returned. This module has no clock and does no I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tidegate_cluster::metadata::image::MetadataImage;
+use tidegate_types::NodeId;
+use tokio::time::Instant;
+
+/// How long a node must have been fit to lead. A node that fails again and again gets no leaders this way.
+const SETTLE_TIME: Duration = Duration::from_secs(15);
+
+/// The nodes that are online, not drained, and in sync wherever there is a leader. Each has the index of the entry that
+/// has made it online.
+pub(super) type FitNodes = BTreeMap<NodeId, u64>;
+
+pub(super) fn fit_nodes(image: &MetadataImage) -> FitNodes {
+    let led = image.partitions().filter(|(.., state)| state.leader.is_some() && state.is_under_replicated());
+    let lagging: BTreeSet<_> =
+        led.flat_map(|(.., state)| state.settled_replicas().iter().filter(|it| !state.in_sync.contains(it))).collect();
+    let fit = image.nodes.values().filter(|node| node.is_available() && !lagging.contains(&node.node_id));
+    fit.map(|node| (node.node_id, node.since)).collect()
+}
+
+#[derive(Debug)]
+struct Return {
+    since: u64,
+    /// `None` after the election.
+    due_at: Option<Instant>,
+}
+
+/// The schedule of one controller. It counts all nodes as returned when it begins.
+#[derive(Debug)]
+pub(super) struct BalanceSchedule {
+    balanced_at: Instant,
+    returns: BTreeMap<NodeId, Return>,
+}
+
+impl BalanceSchedule {
+    pub(super) const fn new(now: Instant) -> Self {
+        Self { balanced_at: now, returns: BTreeMap::new() }
+    }
+
+    /// Whether an election is due. It stays due until [`BalanceSchedule::done`].
+    pub(super) fn is_due(&mut self, fit: &FitNodes, interval: Duration, now: Instant) -> bool {
+        self.returns.retain(|node, known| fit.get(node) == Some(&known.since));
+        for (node, since) in fit {
+            self.returns.entry(*node).or_insert(Return { since: *since, due_at: Some(now + SETTLE_TIME) });
+        }
+        now - self.balanced_at >= interval || self.returns.values().any(|it| it.due_at.is_some_and(|at| at <= now))
+    }
+
+    pub(super) fn done(&mut self, now: Instant) {
+        self.balanced_at = now;
+        for known in self.returns.values_mut() {
+            known.due_at.take_if(|at| *at <= now);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn elections_follow_a_return_and_the_interval() {
+        let start = Instant::now();
+        let mut schedule = BalanceSchedule::new(start);
+        // The second, the entry that has made node 1 online if it is fit, and whether an election is due.
+        let steps = [
+            (0, Some(1), false),
+            (15, Some(1), true),
+            (16, Some(1), false),
+            (20, Some(2), false),
+            (30, None, false),
+            (31, Some(2), false),
+            (45, Some(2), false),
+            (46, Some(2), true),
+            (345, Some(2), false),
+            (346, Some(2), true),
+        ];
+        for (second, since, is_due) in steps {
+            let now = start + Duration::from_secs(second);
+            let fit = since.map(|since| (NodeId::new(1), since)).into_iter().collect();
+            assert_eq!(schedule.is_due(&fit, Duration::from_secs(300), now), is_due, "second {second}");
+            if is_due {
+                schedule.done(now);
+            }
+        }
+    }
+}

@@ -1,0 +1,223 @@
+//! What each node does to be a member: it sends heartbeats, and asks to join as long as they are not answered.
+//!
+//! A node with an empty store founds a cluster only if it is the first founder and all other founders answer that they
+//! have none. So nodes that have lost their stores never found a second cluster beside a node that still has the first
+//! one.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tidegate_cluster::controller::ControllerHandle as _;
+use tidegate_cluster::metadata::node::NodeState;
+use tidegate_cluster::metadata::quorum::{MetadataQuorum as _, QuorumError};
+use tidegate_cluster::peer::CallFailure;
+use tidegate_cluster::peer::client::CallError;
+use tidegate_cluster::peer::message::{Kind, NodeIdentity};
+use tidegate_cluster::reports::Reports;
+use tidegate_types::NodeId;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::messages::{Heartbeat, Introduction, JoinReply};
+use super::{Controller, MemberStatus, ReceivedReport};
+
+/// The shortest time between two heartbeats.
+const HEARTBEAT_PAUSE: Duration = Duration::from_millis(20);
+/// The time between two attempts to join.
+const JOIN_PAUSE: Duration = Duration::from_millis(200);
+/// The timeout of a call to join.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The reply of one address, and the node that has given it.
+type JoinResult = Result<(NodeId, Result<JoinReply, QuorumError>), CallError>;
+
+impl Controller {
+    /// Sends a heartbeat at each interval, and at once if there is a new controller, a suspect or a fault.
+    pub(super) async fn send_heartbeats(self: Arc<Self>) {
+        let mut leaders = self.quorum.leaders();
+        let mut reports = self.own_report.subscribe();
+        loop {
+            let leader = *leaders.borrow_and_update();
+            let published = self.metadata();
+            let start = Instant::now();
+            let config = published.image.controller_config;
+            let mut suspects = self.transport.suspects.take();
+            suspects.retain(|node| published.image.nodes.get(node).is_some_and(|node| node.state != NodeState::Fenced));
+            let report = reports.borrow_and_update().clone();
+            let heartbeat = Heartbeat { applied: published.version, suspects: suspects.into_iter().collect(), report };
+            let answer = timeout(config.session_timeout / 2, self.heartbeat(leader, &heartbeat));
+            tokio::select! {
+                answered = answer => if answered == Ok(true) {
+                    *self.answered_at.lock() = Some(Instant::now());
+                    self.set_status(MemberStatus::Member);
+                },
+                _ = leaders.changed() => continue,
+            }
+            tokio::select! {
+                () = tokio::time::sleep_until(start + config.heartbeat_interval) => {}
+                () = self.transport.suspects.added() => tokio::time::sleep_until(start + HEARTBEAT_PAUSE).await,
+                _ = reports.changed() => tokio::time::sleep_until(start + HEARTBEAT_PAUSE).await,
+                _ = leaders.changed() => {}
+            }
+        }
+    }
+
+    /// Returns whether the controller has answered. A node whose address has changed sends no heartbeat, because it has
+    /// to join again.
+    async fn heartbeat(&self, leader: Option<NodeId>, heartbeat: &Heartbeat) -> bool {
+        let me = self.identity();
+        let is_known = self
+            .quorum
+            .client(me.node_id)
+            .is_some_and(|known| known.to == me && known.address.as_ref() == Some(&self.config.peer_address));
+        match leader.filter(|_| is_known && self.metadata().image.cluster_id.is_some()) {
+            None => false,
+            Some(leader) if leader == me.node_id => self.take_heartbeat(leader, heartbeat).is_ok(),
+            Some(leader) => {
+                let Ok(reports) = self.quorum.pass_on::<Option<Reports>>(leader, Kind::Heartbeat, heartbeat).await
+                else {
+                    return false;
+                };
+                let arrived_at = Instant::now();
+                let reports =
+                    reports.into_iter().flatten().map(|(node, report)| (node, ReceivedReport { report, arrived_at }));
+                *self.reports.lock() = reports.collect();
+                true
+            }
+        }
+    }
+
+    pub(super) async fn stay_member(self: Arc<Self>) {
+        loop {
+            if !self.is_answered() {
+                let status =
+                    Box::pin(self.join()).await.unwrap_or_else(|error| Some(MemberStatus::Waiting(error.to_string())));
+                if let Some(status) = status.filter(|_| !self.is_answered()) {
+                    self.set_status(status);
+                }
+            }
+            if matches!(*self.status.borrow(), MemberStatus::Refused(_)) {
+                return;
+            }
+            sleep(JOIN_PAUSE).await;
+        }
+    }
+
+    /// Whether the controller has answered a heartbeat within the session timeout.
+    pub(super) fn is_answered(&self) -> bool {
+        let session_timeout = self.metadata().image.controller_config.session_timeout;
+        self.answered_at.lock().is_some_and(|at| at.elapsed() < session_timeout)
+    }
+
+    /// Asks all known addresses. Returns the node's status, unless it is accepted: then its next heartbeat will be
+    /// answered.
+    async fn join(self: &Arc<Self>) -> Result<Option<MemberStatus>, QuorumError> {
+        let me = self.introduction().await?;
+        if self.quorum.check_leading().is_ok() {
+            if let Some((cluster_id, secret)) = self.config.new_cluster {
+                self.quorum.found(cluster_id, secret).await?;
+            }
+            return self.answer_join(me.node, me.clone()).await.map(|_| None);
+        }
+        let addresses = self.addresses(&me);
+        let ask = async |(address, node): (&String, &Option<NodeId>)| {
+            let reply = self.client_at(*node, address).call_any(Kind::Join, &me, JOIN_TIMEOUT).await;
+            let (from, reply): (NodeIdentity, _) = reply?;
+            // A node of another cluster may have got the address of a member. It must not end a node that has data.
+            let may_refuse = me.is_empty || self.quorum.client(from.node_id).is_some_and(|known| known.to == from);
+            Ok(match reply {
+                Ok(JoinReply::Refused(reason)) if !may_refuse => {
+                    (from.node_id, Ok(JoinReply::Wait(format!("{address}: {reason}"))))
+                }
+                reply => (from.node_id, reply),
+            })
+        };
+        let replies: Vec<JoinResult> = join_all(addresses.iter().map(ask).collect::<Vec<_>>()).await;
+        if let Some((cluster_id, secret)) = self.config.new_cluster.filter(|_| self.may_found(&me, &replies)) {
+            self.quorum.found(cluster_id, secret).await?;
+            tracing::info!(%cluster_id, "all founders have empty data directories: this node has founded the cluster");
+            return Ok(None);
+        }
+        Ok(status_after(&me, self.quorum.why_no_election().as_deref(), addresses.keys().zip(&replies)))
+    }
+
+    /// The addresses of all other nodes that this node knows of, with the nodes that are expected there.
+    fn addresses(&self, me: &Introduction) -> BTreeMap<String, Option<NodeId>> {
+        let seeds = self.config.seeds.iter().map(|address| (address.clone(), None));
+        let founders = self.config.founders.iter().map(|(node, address)| (address.clone(), Some(*node)));
+        let members = self
+            .quorum
+            .membership()
+            .members
+            .into_iter()
+            .filter_map(|(node, member)| Some((member.peer_address?, Some(node))));
+        seeds
+            .chain(founders)
+            .chain(members)
+            .filter(|(address, node)| *address != me.peer_address && *node != Some(me.node.node_id))
+            .collect()
+    }
+
+    fn may_found(&self, me: &Introduction, replies: &[JoinResult]) -> bool {
+        let has_none = |node: &NodeId| {
+            replies.iter().any(|reply| matches!(reply, Ok((from, Ok(JoinReply::NoCluster))) if from == node))
+        };
+        let knows_cluster = replies.iter().flatten().any(|(_, reply)| *reply != Ok(JoinReply::NoCluster));
+        let mut founders = self.config.founders.keys();
+        me.is_empty && !knows_cluster && founders.next() == Some(&me.node.node_id) && founders.all(has_none)
+    }
+
+    fn set_status(&self, status: MemberStatus) {
+        self.status.send_if_modified(|known| {
+            if *known == status || matches!(known, MemberStatus::Refused(_)) {
+                return false;
+            }
+            match &status {
+                MemberStatus::Waiting(reason) => tracing::warn!("the node waits for its cluster: {reason}"),
+                MemberStatus::Member => tracing::info!("the node is a member of its cluster"),
+                MemberStatus::Refused(_) => {}
+            }
+            *known = status;
+            true
+        });
+    }
+}
+
+/// The status of a node after the replies to its calls to join; `None` if it is accepted.
+fn status_after<'a>(
+    me: &Introduction,
+    why_no_election: Option<&str>,
+    replies: impl Iterator<Item = (&'a String, &'a JoinResult)>,
+) -> Option<MemberStatus> {
+    let mut refusal = None;
+    let mut advice = None;
+    let mut others = Vec::new();
+    let mut rejected = Vec::new();
+    for (address, asked) in replies {
+        match asked {
+            Ok((_, Ok(JoinReply::Accepted))) => return None,
+            Ok((_, Ok(JoinReply::Refused(reason)))) => refusal = Some(reason.clone()),
+            Ok((_, Ok(JoinReply::Wait(reason)))) => advice = Some(reason.clone()),
+            Ok((node, Ok(JoinReply::NoCluster))) => {
+                others.push(format!("node {node} at {address} has an empty metadata store"))
+            }
+            Ok((node, Err(_))) => others.push(format!("node {node} at {address} reaches no controller")),
+            Err(CallError::Unreachable(error)) if error.failure == CallFailure::Rejected => {
+                rejected.push(format!("{address}: {error}"))
+            }
+            Err(error) => others.push(format!("{address}: {error}")),
+        }
+    }
+    // A node with data keeps trying, because the other nodes may be the ones with the wrong configuration.
+    if me.is_empty && advice.is_none() && others.is_empty() && !rejected.is_empty() {
+        refusal.get_or_insert_with(|| rejected.join("; "));
+    }
+    let situation = if me.is_empty {
+        "a new cluster needs all nodes of controller.quorum.voters, and an existing one needs a controller"
+    } else {
+        why_no_election.unwrap_or("there is no controller without a majority of the voters with their metadata stores")
+    };
+    let waiting = || advice.unwrap_or_else(|| [vec![situation.to_owned()], rejected, others].concat().join("; "));
+    Some(refusal.map_or_else(|| MemberStatus::Waiting(waiting()), MemberStatus::Refused))
+}

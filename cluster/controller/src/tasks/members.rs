@@ -1,0 +1,256 @@
+//! Changes of the members: nodes that join, and an operator's `add`, `remove` and `replace`. The controller makes one
+//! at a time.
+//!
+//! A node is known by its id together with the id of its metadata store. A node with another store has forgotten its
+//! votes and the entries that it has acknowledged. It is never accepted in the place of the old one: the old one is
+//! removed, and the new one is added as a learner.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidegate_cluster::controller::ControllerHandle as _;
+use tidegate_cluster::controller::MemberChange;
+use tidegate_cluster::error::Error;
+use tidegate_cluster::metadata::command::{Command, CommandRejection, CommandResult};
+use tidegate_cluster::metadata::quorum::{MetadataQuorum as _, QuorumError};
+use tidegate_cluster::peer::message::{Kind, NodeIdentity};
+use tidegate_types::NodeId;
+
+use super::messages::{ChangeReply, Introduction, JoinReply};
+use super::{Controller, voters};
+
+/// The most members. The leader sends each entry of the log to each of them.
+const MEMBERS_MAX: usize = 128;
+/// How long a node waits until its own metadata shows a change. A node that was removed never gets it.
+const SHOWN_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl Controller {
+    /// Has the controller change the members. Returns the node that was changed.
+    ///
+    /// # Errors
+    /// [`Error::NodeNotFound`], [`Error::ClusterChangeRefused`], or the error of the quorum.
+    pub(super) async fn ask_for_change(self: &Arc<Self>, change: &MemberChange) -> Result<NodeId, Error> {
+        let by = |leader| async move {
+            if leader == self.identity().node_id {
+                return self.change_here(change.clone()).await;
+            }
+            self.quorum.pass_on(leader, Kind::ChangeMembers, change).await
+        };
+        match self.quorum.on_leader(by).await? {
+            ChangeReply::Done { node_id, version } => {
+                let mut metadata = self.quorum.watch();
+                let _ =
+                    tokio::time::timeout(SHOWN_TIMEOUT, metadata.wait_for(|published| published.version >= version))
+                        .await;
+                Ok(node_id)
+            }
+            ChangeReply::NodeNotFound(node_id) => Err(Error::NodeNotFound(node_id)),
+            ChangeReply::Refused(reason) => Err(Error::ClusterChangeRefused(reason)),
+        }
+    }
+
+    /// Makes a change on the controller. It runs to its end, also if the caller stops waiting.
+    pub(super) async fn change_here(self: &Arc<Self>, change: MemberChange) -> Result<ChangeReply, QuorumError> {
+        let this = Arc::clone(self);
+        let changed = self.spawn(async move {
+            let _changing = this.changing.lock().await;
+            this.quorum.check_leading()?;
+            match change {
+                MemberChange::Add { peer_address } => this.add(&peer_address).await,
+                MemberChange::Remove { node_id } => this.remove(node_id).await,
+                MemberChange::Replace { node_id, peer_address } => this.replace(node_id, peer_address).await,
+            }
+        });
+        changed.await.ok().flatten().unwrap_or_else(|| Err(QuorumError::Stopped("the node is stopping".to_owned())))
+    }
+
+    /// Answers a node that asks to join. `caller` is that node, or a member that passes its call on to the controller.
+    pub(super) async fn answer_join(
+        self: &Arc<Self>,
+        caller: NodeIdentity,
+        node: Introduction,
+    ) -> Result<JoinReply, QuorumError> {
+        if self.quorum.is_empty().await? {
+            return Ok(JoinReply::NoCluster);
+        }
+        let leader = *self.quorum.leaders().borrow();
+        match leader {
+            Some(leader) if leader == self.identity().node_id => {
+                let _changing = self.changing.lock().await;
+                self.admit(&node, false).await
+            }
+            Some(leader) if caller == node.node => self.quorum.pass_on(leader, Kind::Join, &node).await,
+            _ if node.is_empty && self.quorum.client(node.node.node_id).is_some_and(|known| known.to != node.node) => {
+                Ok(JoinReply::Wait(format!(
+                    "the cluster knows node {} with another metadata store, so this node does not vote; the cluster has no controller, and \
+                     cannot form without a majority of the voters with their data directories",
+                    node.node.node_id
+                )))
+            }
+            _ => Err(QuorumError::NotLeader { leader: None }),
+        }
+    }
+
+    /// Makes a node a member, or gives a member its new address.
+    async fn admit(&self, node: &Introduction, is_by_operator: bool) -> Result<JoinReply, QuorumError> {
+        let node_id = node.node.node_id;
+        let Introduction { node: identity, peer_address: address, .. } = node;
+        let known = self.quorum.client(node_id);
+        if known.as_ref().is_some_and(|known| known.to == *identity && known.address.as_ref() == Some(address)) {
+            return Ok(JoinReply::Accepted);
+        }
+        if let Some(objection) = self.objection(node).await {
+            return Ok(objection);
+        }
+        let is_registered = self.metadata().image.nodes.contains_key(&node_id);
+        let may_join = is_by_operator
+            || (node.joins_itself && (self.config.has_secret || self.config.founders.contains_key(&node_id)));
+        match known {
+            Some(known) if known.to != *identity => {
+                return Ok(JoinReply::Wait(format!(
+                    "the cluster knows node {node_id} with another metadata store, so this node neither votes nor stores partitions; if \
+                     its data directory is lost, run: tidegate cluster replace {node_id} --address {address}"
+                )));
+            }
+            None if !node.is_empty && !is_registered => {
+                return Ok(JoinReply::Refused(format!(
+                    "node {node_id} was removed from the cluster; empty its data directory to add it again"
+                )));
+            }
+            None if node.is_empty && !may_join => {
+                return Ok(JoinReply::Wait(format!(
+                    "the node does not join by itself; run: tidegate cluster add {address}"
+                )));
+            }
+            None if self.quorum.membership().members.len() >= MEMBERS_MAX => {
+                return Ok(JoinReply::Wait(format!("the cluster has {MEMBERS_MAX} nodes, which is the limit")));
+            }
+            Some(_) | None => {}
+        }
+        if !self.hello(Some(node_id), address).await.is_ok_and(|found| found.node == *identity) {
+            return Ok(JoinReply::Wait(format!(
+                "the controller does not reach node {node_id} at {address}; check advertised.listeners"
+            )));
+        }
+        self.quorum.set_member(*identity, Some(address.clone())).await?;
+        tracing::info!("node {node_id} at {address} is a member of the cluster");
+        Ok(JoinReply::Accepted)
+    }
+
+    /// Why a node cannot be a member, whatever store the cluster knows for it.
+    async fn objection(&self, node: &Introduction) -> Option<JoinReply> {
+        let image = self.metadata().image;
+        let node_id = node.node.node_id;
+        if let Some((own, other)) = image.cluster_id.zip(node.cluster_id).filter(|(own, other)| own != other) {
+            return Some(JoinReply::Refused(format!(
+                "node {node_id} belongs to cluster {other}, but this is cluster {own}"
+            )));
+        }
+        if image.config.is_none() {
+            return Some(JoinReply::Wait("the cluster is being founded".to_owned()));
+        }
+        if !node.versions.contains(image.cluster_version) {
+            let versions = node.versions;
+            let version = image.cluster_version;
+            return Some(JoinReply::Refused(format!(
+                "node {node_id} supports cluster versions {versions}, but the cluster has {version}"
+            )));
+        }
+        let known = self.quorum.client(node_id)?;
+        let address = known.address.filter(|address| *address != node.peer_address)?;
+        let running = self.hello(Some(node_id), &address).await.ok().filter(|running| running.node == known.to)?;
+        // The node itself may answer at its old address too.
+        (running.peer_address != node.peer_address).then(|| {
+            JoinReply::Refused(format!("node.id {node_id} is in use: another node with this id runs at {address}"))
+        })
+    }
+
+    async fn add(&self, address: &str) -> Result<ChangeReply, QuorumError> {
+        match self.hello(None, address).await {
+            Ok(node) => self.add_node(&node).await,
+            Err(error) => Ok(ChangeReply::Refused(format!("no node answers at the peer address {address}: {error}"))),
+        }
+    }
+
+    async fn add_node(&self, node: &Introduction) -> Result<ChangeReply, QuorumError> {
+        Ok(match self.admit(node, true).await? {
+            JoinReply::Accepted => self.done(node.node.node_id),
+            JoinReply::Wait(reason) | JoinReply::Refused(reason) => ChangeReply::Refused(reason),
+            JoinReply::NoCluster => ChangeReply::Refused("this node is in no cluster".to_owned()),
+        })
+    }
+
+    async fn remove(&self, node_id: NodeId) -> Result<ChangeReply, QuorumError> {
+        let image = self.metadata().image;
+        let membership = self.quorum.membership();
+        if !image.nodes.contains_key(&node_id) && !membership.members.contains_key(&node_id) {
+            return Ok(ChangeReply::NodeNotFound(node_id));
+        }
+        let others: BTreeSet<_> = membership.voters.iter().copied().filter(|voter| *voter != node_id).collect();
+        let mut fit = self.fit_members(&image, &membership);
+        fit.retain(|fit| fit.node_id != node_id);
+        let has_majority =
+            |voters: &BTreeSet<_>| 2 * fit.iter().filter(|fit| voters.contains(&fit.node_id)).count() > voters.len();
+        // The number of voters stays odd.
+        let voters = voters::fill(others.clone(), &fit, others.len() | 1).filter(has_majority);
+        let is_voter = others.len() < membership.voters.len();
+        if is_voter && voters.is_none() {
+            return Ok(ChangeReply::Refused(format!(
+                "node {node_id} votes, and no other node can take its place; add a node with the role controller, or lower \
+                 controller.quorum.size"
+            )));
+        }
+        match self.quorum.propose(Command::UnregisterNode { node_id }).await? {
+            CommandResult::Done { .. } | CommandResult::Refused(CommandRejection::UnknownNode { .. }) => {}
+            CommandResult::Refused(rejection) => return Ok(ChangeReply::Refused(rejection.to_string())),
+        }
+        match voters.filter(|_| is_voter) {
+            Some(voters) => self.quorum.set_voters(&voters, false).await?,
+            None => self.quorum.remove_learner(node_id).await?,
+        }
+        tracing::info!("node {node_id} was removed from the cluster");
+        Ok(self.done(node_id))
+    }
+
+    async fn replace(&self, node_id: NodeId, address: Option<String>) -> Result<ChangeReply, QuorumError> {
+        let known = self.quorum.client(node_id);
+        let registered = self.metadata().image.nodes.get(&node_id).map(|node| node.peer_address.clone());
+        let Some(known_address) = known.as_ref().map(|known| known.address.clone()).or(registered) else {
+            return Ok(ChangeReply::NodeNotFound(node_id));
+        };
+        let address = address.or(known_address).unwrap_or_default();
+        let node = match self.hello(Some(node_id), &address).await {
+            Ok(node) if node.node.node_id == node_id => node,
+            Ok(other) => {
+                return Ok(ChangeReply::Refused(format!(
+                    "node {} runs at {address}, not node {node_id}",
+                    other.node.node_id
+                )));
+            }
+            Err(error) => return Ok(ChangeReply::Refused(format!("start node {node_id} first; {address}: {error}"))),
+        };
+        if known.is_some_and(|known| known.to != node.node) {
+            if let Some(JoinReply::Refused(reason) | JoinReply::Wait(reason)) = self.objection(&node).await {
+                return Ok(ChangeReply::Refused(reason));
+            }
+            if !node.is_empty {
+                return Ok(ChangeReply::Refused(format!(
+                    "node {node_id} at {address} has another metadata store with entries; empty its data directory"
+                )));
+            }
+            let mut voters = BTreeSet::from_iter(self.quorum.membership().voters);
+            if voters.remove(&node_id) {
+                self.quorum.set_voters(&voters, false).await?;
+            } else {
+                self.quorum.remove_learner(node_id).await?;
+            }
+            tracing::warn!("the lost metadata store of node {node_id} was removed from the quorum");
+        }
+        self.add_node(&node).await
+    }
+
+    fn done(&self, node_id: NodeId) -> ChangeReply {
+        ChangeReply::Done { node_id, version: self.metadata().version }
+    }
+}

@@ -1,0 +1,187 @@
+//! The trait [`MetadataQuorum`]: how a broker reads and changes the cluster's metadata. The crate `tidegate-controller`
+//! implements it with Raft.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use serde::{Deserialize, Serialize};
+use tidegate_types::NodeId;
+use tokio::sync::watch;
+use uuid::Uuid;
+
+use super::command::{Command, CommandResult};
+use super::image::{MetadataImage, VersionedImage};
+use crate::error::Error;
+
+/// The cluster's metadata: replicated, and changed by commands.
+pub trait MetadataQuorum: Send + Sync + fmt::Debug {
+    /// Carries out a command, on whichever node leads the quorum. Returns its result once [`MetadataQuorum::watch`]
+    /// shows it on this node. Dropping the future does not cancel the command.
+    fn propose(&self, command: Command) -> BoxFuture<'_, Result<CommandResult, QuorumError>>;
+
+    /// Waits until this node shows all changes that were answered before the call. Returns the index of the last one.
+    /// It writes nothing.
+    fn barrier(&self) -> BoxFuture<'_, Result<u64, QuorumError>>;
+
+    /// The metadata on this node, now and after each change.
+    fn watch(&self) -> watch::Receiver<VersionedImage>;
+
+    /// The metadata that this node had stored when it started.
+    fn image_at_start(&self) -> Arc<MetadataImage>;
+
+    /// The members of the quorum.
+    fn membership(&self) -> QuorumMembership;
+
+    /// The state of the quorum.
+    fn metrics(&self) -> QuorumMetrics;
+}
+
+/// Why the quorum did not carry out a call.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum QuorumError {
+    /// No leader of the quorum was reached, or the call needs the leader and this node is not it. Nothing was changed.
+    #[error("{} leads the metadata quorum", .leader.map_or_else(|| "no node".to_owned(), |leader| format!("node {leader}")))]
+    NotLeader {
+        /// The leader, if it is known.
+        leader: Option<NodeId>,
+    },
+    /// The call took too long. A proposed command may still be carried out.
+    #[error("no majority of the voters answered in time")]
+    Timeout,
+    /// The node is stopping, or its metadata store has failed. A proposed command may have been carried out.
+    #[error("the metadata store has stopped: {0}")]
+    Stopped(String),
+    /// The quorum could not be started.
+    #[error("the metadata cannot be opened: {0}")]
+    Start(String),
+}
+
+impl From<QuorumError> for Error {
+    fn from(error: QuorumError) -> Self {
+        match error {
+            QuorumError::NotLeader { .. } => Self::NoController,
+            QuorumError::Timeout | QuorumError::Stopped(_) | QuorumError::Start(_) => Self::Quorum(error.to_string()),
+        }
+    }
+}
+
+/// The members of the quorum.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct QuorumMembership {
+    /// The nodes that vote, by id.
+    pub voters: Vec<NodeId>,
+    /// The nodes that receive the metadata without voting, by id.
+    pub learners: Vec<NodeId>,
+    /// The new voters, while the voters are being changed. `voters` has the old and the new ones then.
+    pub next_voters: Option<Vec<NodeId>>,
+    /// The old voters, while the voters are being changed.
+    pub previous_voters: Option<Vec<NodeId>>,
+    /// The voters and the learners.
+    pub members: BTreeMap<NodeId, QuorumMember>,
+}
+
+/// A voter or a learner.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct QuorumMember {
+    /// The address for its peers; `None` if it accepts no peers.
+    pub peer_address: Option<String>,
+    /// The id of its metadata store.
+    pub store_id: Uuid,
+    /// The last entry of the log that it is known to have. Only the leader knows this.
+    pub matched_index: Option<u64>,
+}
+
+/// The role of this node in the quorum.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum QuorumRole {
+    /// The node receives the metadata and does not vote.
+    Learner,
+    /// The node votes.
+    Follower,
+    /// The node has called an election.
+    Candidate,
+    /// The node leads the quorum: it is the controller.
+    Leader,
+    /// The node has left the quorum, because it stops or because its store has failed.
+    Stopped,
+}
+
+impl QuorumRole {
+    /// The name in the API.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Learner => "learner",
+            Self::Follower => "follower",
+            Self::Candidate => "candidate",
+            Self::Leader => "leader",
+            Self::Stopped => "stopped",
+        }
+    }
+}
+
+/// The state of the quorum, as this node sees it. Indexes are those of the metadata log; `None` means that there is no
+/// such entry.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct QuorumMetrics {
+    /// The role of this node.
+    pub role: QuorumRole,
+    /// The active controller: a leader that this node has heard from recently, or this node if a majority answers it.
+    pub leader: Option<NodeId>,
+    /// The Raft term.
+    pub term: u64,
+    /// The last entry of the log.
+    pub last_log_index: Option<u64>,
+    /// The last entry that was applied.
+    pub applied_index: Option<u64>,
+    /// The last entry that the newest snapshot contains.
+    pub snapshot_index: Option<u64>,
+    /// The last entry that was removed from the log.
+    pub purged_index: Option<u64>,
+    /// The error that has stopped the quorum on this node, if there was one. Only a restart of the node helps.
+    pub failure: Option<String>,
+}
+
+/// How far the members have copied the metadata log. Nodes send it to each other, so its fields are never renamed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QuorumProgress {
+    /// The leader of the quorum.
+    pub leader: NodeId,
+    /// The Raft term.
+    pub term: u64,
+    /// The last entry that the leader has applied.
+    pub applied_index: Option<u64>,
+    /// The voters and the learners, by id.
+    pub members: Vec<MemberProgress>,
+}
+
+/// A [`QuorumMember`] as the leader sees it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberProgress {
+    /// The node.
+    pub node_id: NodeId,
+    /// Whether it votes.
+    pub is_voter: bool,
+    /// The address for its peers; `None` if it accepts no peers.
+    pub peer_address: Option<String>,
+    /// The id of its metadata store.
+    pub store_id: Uuid,
+    /// The last entry of the log that it is known to have.
+    pub matched_index: Option<u64>,
+}
+
+impl QuorumProgress {
+    /// Combines what the node `leader` knows.
+    pub fn new(leader: NodeId, metrics: &QuorumMetrics, membership: QuorumMembership) -> Self {
+        let members = membership.members.into_iter().map(|(node_id, member)| MemberProgress {
+            node_id,
+            is_voter: membership.voters.contains(&node_id),
+            peer_address: member.peer_address,
+            store_id: member.store_id,
+            matched_index: if node_id == leader { metrics.last_log_index } else { member.matched_index },
+        });
+        Self { leader, term: metrics.term, applied_index: metrics.applied_index, members: members.collect() }
+    }
+}
