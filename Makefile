@@ -66,7 +66,8 @@ test: test/$(or $(WHAT),all) ## Test every feature, and list the tests that were
 
 test-long: TIER = long
 test-long: export TEST_LONG = 1
-test-long: test/all ## Run the tests that add volume: more seeds, all browser tests, fuzzing of the API, long examples (ARGS=a filter)
+test-long: setup-test node ## Run the tests that add volume: more seeds, all browser tests, fuzzing of the API, long examples (ARGS=a filter)
+	@$(TESTS) $(ARGS)
 
 test-fast: setup ## Run unit tests without optimisation, which are built sooner after a change (CRATE=cluster ARGS=a filter)
 	@$(CARGO) test --locked --lib $(if $(CRATE),-p tidegate-$(CRATE),--workspace) -- $(ARGS)
@@ -119,7 +120,7 @@ test/% faults/% bench/%:
 	@[ "$*" = help ]
 
 test/all: setup-test node ## Test every feature, and list the tests that were skipped (ARGS=a filter)
-	@[ -e $(BIN)/harness ] || echo "test: compiling the tests, once (6 minutes on two slow cores); then they run for about 8" >&2
+	@compgen -G "$(BIN)/deps/suite-*" > /dev/null || echo "test: compiling the tests, once (6 minutes on two slow cores); then they run for about 8" >&2
 	@$(TESTS) $(ARGS)
 
 test/console: node ## Run the console's browser tests (FLIGHTS=path/to/flights.csv.zip for 1,000,000 flights, SCREENSHOTS=folder, ARGS="-g replay")

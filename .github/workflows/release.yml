@@ -18,7 +18,7 @@ jobs:
       - name: Compare the tag with the version
         run: deploy/package.sh version "${GITHUB_REF_NAME#v}"
       - run: rustup default 1.95
-      - run: .ci/run
+      - run: .ci/run test test-long
 
   build:
     needs: test

@@ -1,11 +1,10 @@
 //! `tail`: writes the last records of a topic by timestamp, then new ones.
 
 use std::collections::VecDeque;
-use std::time::Duration;
 
 use clap_complete::ArgValueCompleter;
-use tidegate_client::{Client, Followed, Follower, Record};
-use tidegate_transfer::consume::copy;
+use tidegate_client::{Client, Record};
+use tidegate_transfer::consume::{copy, follow};
 use tidegate_transfer::failure::Failure;
 use tidegate_transfer::record::position::PositionArgument;
 use tidegate_transfer::record::read::{Event, ReadOptions, Reader, known, spans};
@@ -13,7 +12,7 @@ use tidegate_transfer::record::show::{Show, record_format};
 use tidegate_transfer::record::span::{Range, Span};
 use tidegate_transfer::record::template::Template;
 use tidegate_transfer::record::{parse_partition, parse_records};
-use tidegate_transfer::terminal::numbers::{count, gap};
+use tidegate_transfer::terminal::numbers::count;
 
 use crate::consume::finish;
 use crate::invocation::Invocation;
@@ -21,9 +20,6 @@ use crate::syntax::topic_name;
 
 /// The largest `--lines`. For more records there is `consume --from -N`.
 const RECORDS_MAX: u64 = 100_000;
-
-/// The pause before a lost socket is opened again.
-const RETRY_AFTER: Duration = Duration::from_millis(500);
 
 const EXAMPLES: &str = "\
 Examples:
@@ -99,7 +95,7 @@ async fn tail(arguments: &Arguments, invocation: &Invocation, show: &mut Show<'_
         let spans: Vec<_> = tails.iter().map(after).collect();
         let offsets = spans.iter().map(|span| (span.partition, span.next));
         match client.follow_matching(&topic.name, offsets, options.filter.as_deref()).await {
-            Ok(follower) => return follow(follower, invocation, show).await,
+            Ok(follower) => return follow(follower, &invocation.output, show).await,
             // Many proxies pass no WebSockets on.
             Err(error) => invocation.output.note(&format!("no WebSocket ({error}); polling instead")),
         }
@@ -107,29 +103,6 @@ async fn tail(arguments: &Arguments, invocation: &Invocation, show: &mut Show<'_
         copy(&mut Reader::open(&client, &topic.name, &spans, options).await?, &invocation.output, show, None).await?;
     }
     Ok(())
-}
-
-/// Writes new records until an error that is not temporary.
-async fn follow(mut follower: Follower, invocation: &Invocation, show: &mut Show<'_>) -> Result<(), Failure> {
-    let mut is_retrying = false;
-    loop {
-        show.flush()?;
-        let followed = follower.next().await;
-        let was_retrying = std::mem::replace(&mut is_retrying, followed.is_err());
-        match followed {
-            Ok(Followed::Records(records)) => records.iter().try_for_each(|record| show.record(record))?,
-            Ok(Followed::Gap { partition, from, to }) => {
-                invocation.output.note(&format!("partition {partition}: {}", gap(from, to)))
-            }
-            Err(error) if error.may_pass() => {
-                if !was_retrying {
-                    invocation.output.note(&format!("{error}; trying again"));
-                }
-                tokio::time::sleep(RETRY_AFTER.max(error.retry_after())).await;
-            }
-            Err(error) => return Err(error.into()),
-        }
-    }
 }
 
 /// Returns the last `lines` records of all partitions. Partitions are read one after the other, so at most two lists

@@ -1,10 +1,10 @@
-//! The loops of `consume` and `tail`: they copy records from a reader or a group to the output.
+//! The loops of `consume` and `tail`: they copy records from a reader, a group or a socket to the output.
 
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
-use tidegate_client::{Client, GroupConsumer, GroupGap};
+use tidegate_client::{Client, Followed, Follower, GroupConsumer, GroupGap};
 use tokio::time::Instant;
 
 use crate::failure::Failure;
@@ -137,6 +137,35 @@ pub fn copy_from_group<'a>(
                 return Ok(());
             }
             has_joined = true;
+        }
+    })
+}
+
+/// Writes new records until an error that is not temporary.
+pub fn follow<'a>(
+    mut follower: Follower,
+    output: &'a Output,
+    show: &'a mut Show<'_>,
+) -> LocalBoxFuture<'a, Result<(), Failure>> {
+    Box::pin(async move {
+        let mut is_retrying = false;
+        loop {
+            show.flush()?;
+            let followed = follower.next().await;
+            let was_retrying = std::mem::replace(&mut is_retrying, followed.is_err());
+            match followed {
+                Ok(Followed::Records(records)) => records.iter().try_for_each(|record| show.record(record))?,
+                Ok(Followed::Gap { partition, from, to }) => {
+                    output.note(&format!("partition {partition}: {}", gap(from, to)))
+                }
+                Err(error) if error.may_pass() => {
+                    if !was_retrying {
+                        output.note(&format!("{error}; trying again"));
+                    }
+                    tokio::time::sleep(RETRY_AFTER.max(error.retry_after())).await;
+                }
+                Err(error) => return Err(error.into()),
+            }
         }
     })
 }

@@ -10,7 +10,7 @@
 //! | [`assignor`] | who gets which partitions |
 //! | [`all_groups`] | all groups of a partition, and the time limits of members |
 //! | [`offsets`], [`awaited`] | committing offsets; the first offsets in new topics |
-//! | [`transactions`], [`producers`] | offsets that are pending until their marker; who has written them |
+//! | [`transactions`] | offsets that are pending until their marker |
 //! | [`kafka`], [`kafka_calls`] | Kafka's clients as members; their calls |
 //! | [`barrier`] | groups in which a classic member assigns |
 //! | [`kafka_offsets`] | the offsets of Kafka's clients |

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use tidegate_types::{LeaderEpoch, NodeId, Offset, Timestamp};
 use tokio::time::{Instant, sleep};
 
@@ -35,7 +35,11 @@ struct Known {
 impl Gateway {
     /// Takes a sample of all rates every [`SAMPLE_INTERVAL`] and notes changes, until the node stops. One task of a
     /// node calls this.
-    pub async fn sample_rates(self) {
+    pub fn sample_rates(self) -> BoxFuture<'static, ()> {
+        Box::pin(self.sample_until_draining())
+    }
+
+    async fn sample_until_draining(self) {
         let sample = async {
             let mut known = HashMap::new();
             let mut before = self.read_counters();

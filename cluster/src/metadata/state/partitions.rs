@@ -203,11 +203,11 @@ impl MetadataState {
             let Some(moving) = partition.moving.as_deref().filter(|it| is_meant((topic.id, index), it)) else {
                 continue;
             };
-            // An eligible replica whose node has lost data may be the only one that the cancellation would keep.
-            let loss = |node| partition.evidence.doubts.get(node).filter(|doubt| **doubt > Doubt::Restarted);
+            // An eligible replica may have lost data, so a new replica is dropped only if an intact one is kept.
+            let is_intact = |node| partition.evidence.doubts.get(node).is_none_or(|doubt| *doubt == Doubt::Restarted);
             let complete = || partition.in_sync.iter().chain(&partition.eligible);
-            let kept = complete().filter(|node| moving.origin.contains(node));
-            if kept.map(loss).min() != complete().map(loss).min() {
+            let drops_one = complete().any(|node| !moving.origin.contains(node));
+            if drops_one && !complete().any(|node| moving.origin.contains(node) && is_intact(node)) {
                 return Err(CommandRejection::CancelLosesRecords { topic: topic.name.clone(), partition: index });
             }
             cancelled.insert(moving.reassignment);

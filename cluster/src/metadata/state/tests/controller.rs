@@ -319,6 +319,11 @@ fn a_cancellation_does_not_rely_on_an_emptied_replica() {
     assert_eq!(cluster.restart(1, Start::Emptied).shows(), "- [] [13]");
     let cancelled = cluster.apply(&Command::CancelReassignment { id });
     assert!(matches!(cancelled, Err(CommandRejection::CancelLosesRecords { .. })), "{cancelled:?}");
+
+    // If both have lost records, the new replica may still have more.
+    cluster.must(&cluster.unfencing(3, &[FIRST]));
+    let cancelled = cluster.apply(&Command::CancelReassignment { id });
+    assert!(matches!(cancelled, Err(CommandRejection::CancelLosesRecords { .. })), "{cancelled:?}");
 }
 
 /// Without a request or the config, a partition stays offline rather than lose records. The config waits for the
