@@ -44,8 +44,8 @@ pub(crate) struct Coordinators<M: StateMachine> {
     tasks: watch::Sender<BTreeMap<PartitionIndex, Task<M>>>,
     /// Starts and ends the tasks.
     supervisor: AbortOnDropHandle<()>,
-    /// [`call_remote`]. It is a pointer, because each front end would otherwise compile its own copy of the encoders and
-    /// decoders of all calls (docs/decisions/build-profiles.md).
+    /// [`call_remote`]. It is a pointer, because each front end would otherwise compile its own copy of the encoders
+    /// and decoders of all calls (docs/decisions/build-profiles.md).
     call_remote: CallRemote<M>,
 }
 

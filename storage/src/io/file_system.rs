@@ -11,7 +11,8 @@ const LINUX_MIN: [u32; 2] = [5, 8];
 
 /// A whole file system.
 pub trait FileSystem {
-    /// Makes all files and directories durable. Fails if any write has failed since [`super::Io::file_system`] returned.
+    /// Makes all files and directories durable. Fails if any write has failed since [`super::Io::file_system`]
+    /// returned.
     fn sync(&self) -> io::Result<()>;
 }
 

@@ -273,7 +273,8 @@ async fn appends_that_wait_share_a_sync() {
 }
 
 /// If the disk is too slow, appends above the limit are refused at once and not written. All others are written.
-#[tokio::test(flavor = "multi_thread")]
+/// The runtime has one thread, so that no append is acknowledged before the last one is sent.
+#[tokio::test]
 async fn a_slow_disk_refuses_the_excess_and_keeps_the_rest() {
     let limits = Limits { partition_in_flight_requests: 100, ..Limits::default() };
     let node = Node::start_on(Faulty::new(), SharedMetadata::new(), limits).await;
