@@ -39,7 +39,7 @@ setup-test:
 	@.ci/setup rocksdb console python node
 
 node: setup
-	@[ -e $(BIN)/tidegate ] || echo "build: compiling about 350 crates, once (14 minutes on two slow cores; the tidegate crates at the end take half of that)" >&2
+	@[ -e $(BIN)/tidegate ] || echo "build: compiling about 350 crates, once (20 minutes on two slow cores; the tidegate crates at the end take more than half of that)" >&2
 	@$(CARGO) build $(LOCAL) --bin tidegate
 
 harness: setup
@@ -120,7 +120,7 @@ test/% faults/% bench/%:
 	@[ "$*" = help ]
 
 test/all: setup-test node ## Test every feature, and list the tests that were skipped (ARGS=a filter)
-	@compgen -G "$(BIN)/deps/suite-*" > /dev/null || echo "test: compiling the tests, once (6 minutes on two slow cores); then they run for about 8" >&2
+	@compgen -G "$(BIN)/deps/suite-*" > /dev/null || echo "test: compiling the tests, once (6 minutes on two slow cores); then they run for about 11" >&2
 	@$(TESTS) $(ARGS)
 
 test/console: node ## Run the console's browser tests (FLIGHTS=path/to/flights.csv.zip for 1,000,000 flights, SCREENSHOTS=folder, ARGS="-g replay")

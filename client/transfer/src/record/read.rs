@@ -96,7 +96,16 @@ impl Reader {
     ///
     /// # Errors
     /// Those of the first requests.
-    pub async fn open(client: &Client, topic: &str, spans: &[Span], options: ReadOptions) -> Result<Self, Error> {
+    pub fn open<'a>(
+        client: &'a Client,
+        topic: &'a str,
+        spans: &'a [Span],
+        options: ReadOptions,
+    ) -> LocalBoxFuture<'a, Result<Self, Error>> {
+        Box::pin(Self::start(client, topic, spans, options))
+    }
+
+    async fn start(client: &Client, topic: &str, spans: &[Span], options: ReadOptions) -> Result<Self, Error> {
         let is_few = options.limit.is_some_and(|limit| limit <= FEW);
         let mut builder = client
             .consumer()
