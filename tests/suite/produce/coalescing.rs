@@ -31,7 +31,9 @@ async fn batch_sizes(client: &Client, topic: &str) -> Vec<usize> {
 async fn small_requests_share_batches_and_syncs() {
     let disk = Faulty::new();
     // The duration of a sync on a good disk. Without it, requests would not wait and would not share batches.
-    disk.set_plan(FaultPlan { sync_delay: Duration::from_millis(2), ..FaultPlan::default() });
+    // Without optimisation a request takes ten times as long, so the sync has to as well.
+    let sync_delay = Duration::from_millis(if cfg!(debug_assertions) { 20 } else { 2 });
+    disk.set_plan(FaultPlan { sync_delay, ..FaultPlan::default() });
     let node = TestNode::start(disk.clone(), Limits::default()).await.unwrap();
     let client = node.client().unwrap();
     client.create_topic("t", &NewTopic::default()).await.unwrap();
