@@ -3,7 +3,7 @@
 //! A program supports a range of versions. A new program writes nothing that its predecessor cannot read until an
 //! operator raises the version, so until then the predecessor can be started again.
 //!
-//! So far there is only version 1, that of the first release.
+//! So far there is only version 1, which the first release has.
 //!
 //! The effect of a command is part of its version. A change of the rules needs a new version, because all nodes must
 //! reach the same state.
