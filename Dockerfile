@@ -9,9 +9,12 @@ COPY types/Cargo.toml types/
 COPY storage/Cargo.toml storage/
 COPY cluster/Cargo.toml cluster/
 COPY cluster/controller/Cargo.toml cluster/controller/
+COPY cluster/machines/Cargo.toml cluster/machines/
+COPY cluster/model/Cargo.toml cluster/model/
 COPY api/Cargo.toml api/
 COPY api/admin/Cargo.toml api/admin/
 COPY api/kafka/Cargo.toml api/kafka/
+COPY api/kafka/handlers/Cargo.toml api/kafka/handlers/
 COPY api/listener/Cargo.toml api/listener/
 COPY client/Cargo.toml client/
 COPY client/cli/Cargo.toml client/cli/
@@ -21,7 +24,8 @@ COPY server/allocator/Cargo.toml server/allocator/
 COPY tests/Cargo.toml tests/
 COPY tests/benches/Cargo.toml tests/benches/
 # Cargo reads no manifest without a source beside it.
-RUN for crate in types storage cluster cluster/controller api api/admin api/kafka api/listener client client/transfer client/cli \
+RUN for crate in types storage cluster cluster/controller cluster/machines cluster/model \
+        api api/admin api/kafka api/kafka/handlers api/listener client client/transfer client/cli \
         server server/allocator tests tests/benches; do mkdir -p $crate/src && touch $crate/src/lib.rs; done \
     && .ci/setup rocksdb
 

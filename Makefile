@@ -1,7 +1,7 @@
 # Every command a person needs. `make` alone lists them. Each installs what it lacks (see .ci/setup).
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-.PHONY: help setup setup-python setup-test node harness benches run cluster dist demo test test-long test-fast test-suite test-outside \
+.PHONY: help setup setup-python setup-test setup-tools node harness benches run cluster dist demo test test-long test-fast test-suite test-outside \
 	verify fix openapi clients docs site faults bench fuzz
 
 export PROGRAMS_HOME ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/tidegate/programs
@@ -38,6 +38,9 @@ setup-python:
 setup-test:
 	@.ci/setup rocksdb console python node
 
+setup-tools: setup-test
+	@.ci/setup python-tools
+
 node: setup
 	@[ -e $(BIN)/tidegate ] || echo "build: compiling about 350 crates, once (20 minutes on two slow cores; the tidegate crates at the end take more than half of that)" >&2
 	@$(CARGO) build $(LOCAL) --bin tidegate
@@ -66,7 +69,7 @@ test: test/$(or $(WHAT),all) ## Test every feature, and list the tests that were
 
 test-long: TIER = long
 test-long: export TEST_LONG = 1
-test-long: setup-test node ## Run the tests that add volume: more seeds, all browser tests, fuzzing of the API, long examples (ARGS=a filter)
+test-long: setup-tools node ## Run the tests that add volume: more seeds, all browser tests, fuzzing of the API, long examples (ARGS=a filter)
 	@$(TESTS) $(ARGS)
 
 test-fast: setup ## Run unit tests without optimisation, which are built sooner after a change (CRATE=cluster ARGS=a filter)
@@ -75,7 +78,7 @@ test-fast: setup ## Run unit tests without optimisation, which are built sooner 
 test-suite: setup ## Run tests of the whole system on a node without optimisation (ARGS=cluster::joins)
 	@$(CARGO) test --locked --workspace --test suite -- $(ARGS)
 
-test-outside: setup-test node ## Run what needs large downloads (ARGS="kafka generated-clients examples kafka-suites kafka-clients kafka-shares kafka-engines stream-clients identity-providers autobahn production kubernetes site")
+test-outside: setup-tools node ## Run what needs large downloads (ARGS="kafka generated-clients examples kafka-suites kafka-clients kafka-shares kafka-engines stream-clients identity-providers autobahn production kubernetes site")
 	@tests/outside/run $(ARGS)
 
 verify: setup-test ## Everything a reviewer checks, read-only: format, lints, tests, documentation, licences
@@ -99,11 +102,11 @@ openapi: setup-python ## Write openapi/openapi.json anew from the handlers, its 
 	mv openapi/openapi-3.0.3.json.new openapi/openapi-3.0.3.json
 	"$(TIDEGATE_VENV)/bin/python" sdk/generate.py
 
-clients: setup-test ## Make clients in TypeScript, Python, Go and Java from the contract; they come to target/clients (URL=http://… tries them on a node)
+clients: setup-tools ## Make clients in TypeScript, Python, Go and Java from the contract; they come to target/clients (URL=http://… tries them on a node)
 	@for language in typescript python go java; do openapi/client.sh $$language $(URL) || [ $$? = 75 ] || exit 1; done
 
 docs: setup ## Write the guide's tables anew from the code
-	UPDATE=1 $(CARGO) test --locked --workspace --test suite guide::tables
+	UPDATE=1 $(CARGO) test --locked --workspace --test suite --test embedded tables::
 
 site: ## Build the guide and the other documents into a site with search, and check its links (target/site; REPOSITORY_URL=… links to the sources)
 	@.ci/setup mdbook
@@ -219,8 +222,8 @@ bench/journal-nodes: node ## Measure the journal in a cluster and at a start (AR
 bench/groups: benches ## Measure joining, rebalancing, commits and idle members
 	@ulimit -n hard; exec $(BIN)/bench groups
 
-bench/controller: harness ## Measure the metadata of 100 nodes with up to a million partitions
-	@exec $(BIN)/harness controller
+bench/controller: setup ## Measure the metadata of 100 nodes with up to a million partitions
+	@$(CARGO) run $(filter-out --workspace,$(LOCAL)) -p tidegate-benches --config 'profile.local.package.tidegate-machines.opt-level=3' --bin bench -- controller
 
 bench/live: benches ## Measure live streams beside a plain server and, if installed, nats-server (ARGS="fanout paced producers idle stalled state")
 	@ulimit -n hard; exec $(BIN)/bench live $(ARGS)

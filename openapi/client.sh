@@ -48,7 +48,7 @@ typescript() {
 python() {
     local bin="${TIDEGATE_VENV:-$root/.venv}/bin" made
     if ! [ -x "$bin/openapi-python-client" ]; then
-        echo "client.sh: $bin/openapi-python-client is missing: \`.ci/setup python\` makes it (\`make test\` does so by itself)" >&2
+        echo "client.sh: $bin/openapi-python-client is missing: \`.ci/setup python-tools\` installs it (\`make clients\` does so by itself)" >&2
         exit 1
     fi
     bin=$(cd "$bin" && pwd)

@@ -129,7 +129,7 @@ fn http_server(state: &ApiState, admin: AdminRoutes) -> HttpServer {
         .layer(layer.clone());
     HttpServer::new(router, state.limits())
         .with_tls(state.config().tls.clone())
-        .with_shortcut(routes::shortcut::to_produces(state.clone(), layer))
+        .with_shortcut(routes::shortcut::to_records(state.clone(), layer))
 }
 
 /// Serves `listener` until `shutdown` completes. Returns when every request in progress has its response, or after

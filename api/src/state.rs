@@ -9,11 +9,11 @@ use std::time::Duration;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use parking_lot::Mutex;
-use tidegate_cluster::security::CredentialFault;
 use tidegate_cluster::{Gateway, GroupStats, QueueOverview};
 use tidegate_listener::accept::ConnectionLimit;
 use tidegate_listener::jwt::Issuers;
 use tidegate_listener::tls::Tls;
+use tidegate_model::security::CredentialFault;
 use tidegate_types::time::SystemClock;
 use tidegate_types::{Clock, ErrorCode, Limits};
 
@@ -23,9 +23,6 @@ use crate::proxies::TrustedProxies;
 /// Renders the metrics page in Prometheus' text format. While the node starts, there is no gateway. The
 /// queues are those that the node coordinates.
 pub type RenderMetrics = Arc<dyn Fn(Option<&Gateway>, &GroupStats, &[QueueOverview]) -> String + Send + Sync>;
-
-/// The most pairs of group and topic with series of their own in the metrics. Prometheus keeps all series in memory.
-const LISTED_GROUPS_MAX: usize = 1_000;
 
 /// The configuration of a node that needs credentials.
 #[derive(Debug, Clone)]
@@ -219,28 +216,13 @@ impl ApiState {
     }
 
     /// The trusted gateway; `None` while the node starts.
-    pub(crate) fn started(&self) -> Option<&Gateway> {
+    pub fn started(&self) -> Option<&Gateway> {
         self.inner.gateway.get()
     }
 
     /// Sets the reason that 503 `starting` gives.
     pub fn set_waiting(&self, reason: Option<String>) {
         *self.inner.waits_for.lock() = reason;
-    }
-
-    /// The text of `GET /metrics`, also while the node starts or stops.
-    pub(crate) async fn metrics(&self) -> String {
-        let Some(render) = &self.inner.config.metrics else { return String::new() };
-        let gateway = self.inner.gateway.get();
-        let groups = match gateway {
-            Some(gateway) => gateway.group_stats(LISTED_GROUPS_MAX).await,
-            None => GroupStats::default(),
-        };
-        let queues = match gateway {
-            Some(gateway) => gateway.list_queues(|queue| gateway.coordinates(queue)).await,
-            None => Vec::new(),
-        };
-        render(gateway, &groups, &queues)
     }
 
     /// Limits on what clients send and hold.

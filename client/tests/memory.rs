@@ -38,10 +38,17 @@ async fn orphan(buffer_bytes: usize, linger: Duration) -> Producer {
         .retry_backoff(Duration::from_millis(100))
         .build()
         .unwrap();
-    // The error for a missing partition shows that the route is known.
-    let error = producer.send_to("t", PARTITIONS, NewRecord::text("x")).await.unwrap_err();
-    assert!(matches!(error, ProducerError::Input(_)), "{error}");
-    producer
+
+    // The error for a missing partition shows that the route is known. On a busy machine, learning the route of so
+    // many partitions takes longer than one send may block.
+    let mut errors = Vec::new();
+    while errors.len() < 30 {
+        match producer.send_to("t", PARTITIONS, NewRecord::text("x")).await.unwrap_err() {
+            ProducerError::Input(_) => return producer,
+            error => errors.push(error),
+        }
+    }
+    panic!("{errors:?}");
 }
 
 /// Sends records of one byte until the buffer is full. Returns their number.

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
+use tidegate_model::error::Error;
+use tidegate_model::share::share;
 use tokio::sync::Notify;
-
-use crate::error::Error;
-use crate::share::share;
 
 /// A bound on bytes (or on anything that is counted). Cheap to clone; clones share the bound.
 #[derive(Debug, Clone)]

@@ -3,15 +3,14 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use tidegate_model::error::Error;
+use tidegate_model::marker::Marker;
+use tidegate_model::passes::TransactionPass;
 use tidegate_types::topic_config::Durability;
-use tidegate_types::{
-    BatchBuilder, LeaderEpoch, Offset, Outcome, ProducerEpoch, ProducerStamp, RecordBatch, RecordSet, Timestamp,
-};
+use tidegate_types::{BatchBuilder, Offset, ProducerStamp, RecordBatch, RecordSet, Timestamp};
 use tokio::sync::oneshot;
 
 use crate::admission::Permit;
-use crate::error::Error;
-use crate::passes::TransactionPass;
 
 /// When a produce is answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -25,46 +24,6 @@ pub enum Acks {
     /// in-sync replica.
     #[default]
     All,
-}
-
-/// Tells a partition to end a transaction. It names exactly one, so a late copy ends no other.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Marker {
-    /// The producer of the transaction's batches.
-    pub(crate) producer: ProducerEpoch,
-    /// The offset of the transaction's first batch, if the producer may use its epoch again. Otherwise the marker is
-    /// written with the next epoch, so that the partition refuses late batches.
-    pub(crate) first_offset: Option<Offset>,
-    pub(crate) outcome: Outcome,
-    /// The leader epoch of the coordinator.
-    pub(crate) coordinator_epoch: LeaderEpoch,
-}
-
-impl Marker {
-    /// Whether the marker ends the transaction that `producer` has begun at `first_offset`.
-    pub(crate) fn ends(&self, producer: ProducerEpoch, first_offset: Offset) -> bool {
-        self.producer == producer && self.first_offset.is_none_or(|meant| meant == first_offset)
-    }
-
-    /// Whether a partition that misses the marker ends the transaction in the same way, by asking its coordinator.
-    pub(crate) fn may_be_lost(&self) -> bool {
-        self.outcome == Outcome::Abort && self.first_offset.is_none()
-    }
-
-    /// The producer in the header of the marker's batch.
-    pub(crate) fn written_as(&self) -> ProducerEpoch {
-        let raise = i16::from(self.first_offset.is_none());
-        ProducerEpoch { epoch: self.producer.epoch.saturating_add(raise), ..self.producer }
-    }
-}
-
-/// The result of a [`Marker`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct MarkerReceipt {
-    /// Whether this copy of the marker was written.
-    pub(crate) has_ended: bool,
-    /// Whether the last stable offset has reached the offset that the sender has named.
-    pub(crate) is_visible: bool,
 }
 
 /// The records of one request for one partition. They stay together in the log.

@@ -8,18 +8,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tidegate_model::metadata::image::VersionedImage;
+use tidegate_model::security::accounts::Accounts;
+use tidegate_model::security::acl::{Operation, Operations, Resource, ResourceType};
+use tidegate_model::security::error::{AccessError, CredentialFault};
+use tidegate_model::security::identity::{Identity, Method, Subject};
+use tidegate_model::security::principal::Principal;
+use tidegate_model::security::quota::{self, Chain, Direction, InFlight, Meters, RequestKind};
+use tidegate_model::security::revision::Revision;
 use tidegate_types::Clock;
 use tokio::sync::watch;
 
-use crate::metadata::image::VersionedImage;
 use crate::pools::Shares;
-use crate::security::accounts::Accounts;
-use crate::security::acl::{Operation, Operations, Resource, ResourceType};
-use crate::security::error::{AccessError, CredentialFault};
-use crate::security::identity::{Identity, Method, Subject};
-use crate::security::principal::Principal;
-use crate::security::quota::{self, Chain, Direction, InFlight, Meters, RequestKind};
-use crate::security::revision::Revision;
 
 /// What a check needs of the node.
 #[derive(Debug, Clone, Copy)]

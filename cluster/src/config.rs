@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use tidegate_model::metadata::node::{KafkaAddress, Roles};
+use tidegate_model::security::principal::Principal;
 use tidegate_types::{Limits, NodeId};
-
-use crate::metadata::node::{KafkaAddress, Roles};
-use crate::security::principal::Principal;
 
 /// What the broker needs to know of its node.
 #[derive(Debug, Clone)]

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
+use tidegate_model::error::Error;
+use tidegate_model::metadata::quorum::{QuorumError, QuorumProgress};
 use tidegate_types::NodeId;
 
-use crate::error::Error;
-use crate::metadata::quorum::{QuorumError, QuorumProgress};
 use crate::peer::message::{NodeIdentity, PeerError, PeerRequest};
 use crate::reports::{NodeReport, Reports};
 use crate::standing::Standing;

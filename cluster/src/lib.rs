@@ -9,33 +9,26 @@ pub mod admission;
 pub mod append;
 pub mod broker;
 pub mod caller;
+mod chunks;
 pub mod config;
 pub mod controller;
-mod coordinator;
-pub mod cursor;
-pub mod error;
+pub mod coordinator;
 pub mod expression;
 pub mod faults;
 pub mod fetch_wait;
 pub mod forward;
 pub mod gateway;
-pub mod groups;
 pub mod idempotence;
-pub mod metadata;
+mod markers;
 pub mod partition;
-mod passes;
 pub mod peer;
 pub mod pools;
-pub mod queues;
 pub mod rates;
 pub mod replica_manager;
 pub mod reports;
-pub mod security;
-mod share;
 pub mod standing;
 pub mod stored;
 pub mod subscription;
-mod transactions;
 
 pub use tidegate_storage::Isolation;
 
@@ -46,8 +39,6 @@ pub use config::{
     BrokerConfig, CHECKPOINT_INTERVAL, COMPACTION_BACKOFF, COMPACTION_MEMORY, IDEMPOTENCY_MEMORY, MENDING_BACKOFF,
     PRODUCER_EXPIRATION, RETENTION_CHECK_INTERVAL,
 };
-pub use cursor::{Gap, GapReason, LogPosition, ResumedCursor, TopicCursor};
-pub use error::{AbortReason, CommitError, Error, InvalidCursor, MemberError, QueueError, TransactionError};
 pub use faults::{Availability as PartitionAvailability, FAULTS_SHOWN, Fault, FaultKind, Health};
 pub use gateway::{
     BegunTransaction, BoundName, ClusterDescription, CommittedTransaction, ElectionOutcome, EnsureOutcome,
@@ -64,31 +55,36 @@ pub use gateway::{
     QueueOverview, QueuePosition, QueueRecord, QueueStart, ReceiveRequest, Received, SeekTarget, Settle,
     ShareHeartbeat, StallReport, Timing, Unsent,
 };
-pub use groups::{
-    AssignedTopic, ClassicJoin, ClassicJoined, ClassicMember, ClassicProtocol, ClassicSync, ClassicSynced,
-    CommittedOffset, ConsumerDescription, ConsumerHeartbeat, ConsumerState, FetchedOffset, GenerationMember,
-    GroupCursor, GroupDescription, GroupState, GroupSubscription, GroupSummary, JoinOutcome, KafkaGroup,
-    KafkaGroupDescription, KafkaMember, KafkaOffset, MemberDescription, MemberProtocol, OffsetCommit,
-};
 pub use idempotence::ProducerIdentity;
-pub use metadata::image::{
-    Growth, KafkaAddress, MetadataImage, Node, NodeState, PartitionState, Roles, Topic, VersionedImage,
-};
-pub use metadata::recent::RecentChange;
 pub use partition::RoleChange;
-pub use passes::{KafkaProducer, TransactionPass};
 pub use pools::Pool;
 pub use rates::{GroupPace, Rates, SAMPLE_INTERVAL, TopicReaders};
 pub use replica_manager::RoleChanges;
-pub use security::principal::Principal;
 pub use stored::FileRanges;
 pub use subscription::{
     FetchError, FetchLimits, Fetched, LatestOffsets, LogChanges, LogHandle, LogVersion, OffsetAnswer, OffsetQuery,
     OffsetReset, ReadBound, StartPosition, Subscription,
 };
+pub use tidegate_machines::groups::{
+    AssignedTopic, ClassicJoin, ClassicJoined, ClassicMember, ClassicProtocol, ClassicSync, ClassicSynced,
+    CommittedOffset, ConsumerDescription, ConsumerHeartbeat, ConsumerState, FetchedOffset, GenerationMember,
+    GroupCursor, GroupDescription, GroupState, GroupSubscription, GroupSummary, JoinOutcome, KafkaGroup,
+    KafkaGroupDescription, KafkaMember, KafkaOffset, MemberDescription, MemberProtocol, OffsetCommit,
+};
+pub use tidegate_machines::queues::calls::{PushAttempt, PushStatus, ShareMember, SharedTopic, Stall, StallCause};
+pub use tidegate_machines::transactions::{
+    ClientConnection, NameDescription, NamedProducer, TransactionDescription, TransactionPartition, TransactionState,
+};
+pub use tidegate_model::cursor::{Gap, GapReason, LogPosition, ResumedCursor, TopicCursor};
+pub use tidegate_model::error::{
+    AbortReason, CommitError, Error, InvalidCursor, MemberError, QueueError, TransactionError,
+};
+pub use tidegate_model::metadata::image::{
+    Growth, KafkaAddress, MetadataImage, Node, NodeState, PartitionState, Roles, Topic, VersionedImage,
+};
+pub use tidegate_model::metadata::recent::RecentChange;
+pub use tidegate_model::passes::{KafkaProducer, TransactionPass};
+pub use tidegate_model::security::principal::Principal;
 pub use tidegate_storage::FileRange;
 pub use tidegate_storage::ProducerDescription;
 pub use tidegate_types::Assignor;
-pub use transactions::{
-    ClientConnection, NameDescription, NamedProducer, TransactionDescription, TransactionPartition, TransactionState,
-};

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tidegate_model::security::principal::Principal;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::admission::Admission;
-use crate::security::principal::Principal;
 
 /// Unused shares are removed when there are at least this many.
 const OWNERS_KEPT_MIN: usize = 1_024;

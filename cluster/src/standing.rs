@@ -9,10 +9,9 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use tidegate_model::error::Error;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
-
-use crate::error::Error;
 
 /// How long a node is in doubt before it has lost its standing.
 pub const DOUBT_MAX: Duration = Duration::from_secs(1);

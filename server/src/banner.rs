@@ -7,7 +7,7 @@ use tidegate_cluster::KafkaAddress;
 const CURL: &str = "curl -H \"Authorization: Bearer $TIDEGATE_TOKEN\"";
 
 /// Returns three commands for a shell: create a topic, write a record, read it. They can be repeated.
-pub fn curl_lines(base_url: &str) -> [String; 3] {
+fn curl_lines(base_url: &str) -> [String; 3] {
     [
         format!("curl -X PUT {base_url}/v1/topics/hello -d '{{\"partitions\":1}}'"),
         format!(

@@ -7,8 +7,8 @@
 
 use std::path::{Path, PathBuf};
 
-use tidegate_cluster::security::TokenSecret;
 use tidegate_cluster::{Error, Gateway, Principal};
+use tidegate_model::security::TokenSecret;
 use tidegate_storage::io::{Io as _, RealIo, write_atomically};
 
 use crate::config::Config;

@@ -55,6 +55,7 @@ impl KafkaPort {
     pub(crate) fn serve(self, gateway: Gateway, http: &ApiState, http_address: String) -> JoinHandle<()> {
         let shared = http.config();
         let config = KafkaConfig {
+            dispatch: tidegate_kafka_handlers::dispatch,
             gateway: gateway.clone(),
             requires_credentials: shared.auth.is_some(),
             issuers: shared.issuers.clone(),

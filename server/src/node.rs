@@ -15,8 +15,8 @@ use std::sync::Arc;
 
 use tidegate_api::{ApiConfig, ApiState, Issuers, listen, run_pushes};
 use tidegate_cluster::broker::BrokerParts;
-use tidegate_cluster::security::TokenSecret;
 use tidegate_cluster::{Broker, BrokerConfig, CHECKPOINT_INTERVAL, Gateway, KafkaAddress, MENDING_BACKOFF, Principal};
+use tidegate_model::security::TokenSecret;
 use tidegate_storage::Store;
 use tidegate_storage::files::directory_check::{check_place, is_open_to_others, make_metadata_directory};
 use tidegate_storage::io::{RealIo, read_small, write_atomically};

@@ -3,7 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 
-use tidegate_cluster::metadata::quorum::QuorumError;
+use tidegate_model::metadata::quorum::QuorumError;
 use uuid::Uuid;
 
 use crate::config::Address;

@@ -1,5 +1,5 @@
 // Asks Kafka's StandardAuthorizer about random ACLs on topics, and prints one line of JSON for each set of ACLs.
-//   java -cp "$KAFKA_HOME/libs/*" tests/oracle/KafkaAcls.java > cluster/src/security/tests/kafka-4.4.0.ndjson
+//   java -cp "$KAFKA_HOME/libs/*" tests/oracle/KafkaAcls.java > cluster/model/src/security/tests/kafka-4.4.0.ndjson
 // The caller is User:a at 10.0.0.1. "allowed" has, for each topic, one digit for each of OPERATIONS but the last.
 
 import com.fasterxml.jackson.databind.ObjectMapper;

@@ -1,11 +1,10 @@
 //! The harness for tests of the whole system.
 //!
-//! Nothing is simulated on the node's side: tests use the product's own code in this process, or the real binary. Its
-//! files are checked by implementations that share no code with it.
+//! Tests start the real binary, and its files are checked by implementations that share no code with it. The harness
+//! does not link the node above `storage`, so a change of the node does not compile the suite again.
 //!
 //! | module | subject |
 //! |---|---|
-//! | [`cluster`] | nodes in this process, on port 0, in temporary directories |
 //! | [`process`] | the real binary as a child: start, signal, kill, start again |
 //! | [`nodes`] | a cluster of real processes, and a network between them that can be cut |
 //! | [`disk`] | their disks, which stall and lose power |
@@ -23,13 +22,13 @@
 //! | [`wait`] | waiting for a state, and the timeout of tests |
 //! | [`ports`] | ports that refuse connections, or wait for a server, without a race |
 //! | [`skip`] | tests that cannot run on this machine |
-//! | [`usage`] | the processor time and memory of a process |
+//! | [`usage`] | the CPU time and memory of a process |
+//! | [`tables`] | the generated tables of the documents |
 //! | [`flights`] | real data: the flights that left New York in 2013 |
 //! | [`oracle`] | kafka-python and the crate kafka-protocol, which read our files and write files for us |
 
 pub mod campaigns;
 pub mod clock;
-pub mod cluster;
 pub mod disk;
 pub mod endpoint;
 pub mod flights;
@@ -47,5 +46,6 @@ pub mod process;
 pub mod proxy;
 pub mod reading;
 pub mod skip;
+pub mod tables;
 pub mod usage;
 pub mod wait;

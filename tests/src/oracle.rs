@@ -76,7 +76,7 @@ pub fn root() -> PathBuf {
 /// The environment cannot be installed.
 pub fn program(name: &str) -> anyhow::Result<PathBuf> {
     let venv = std::env::var_os("TIDEGATE_VENV").map_or_else(|| root().join(".venv"), PathBuf::from);
-    install("python")?;
+    install(if ["mypy", "schemathesis"].contains(&name) { "python-tools" } else { "python" })?;
     let path = venv.join("bin").join(name);
     ensure!(path.is_file(), "{} is missing", path.display());
     Ok(path)
@@ -201,13 +201,21 @@ pub fn decode_with_crate(directory: &Path) -> anyhow::Result<BTreeMap<String, Ve
     Ok(files)
 }
 
-/// The crate's feature for zstd would compile that library with support for its old formats, and the node uses the same
-/// build.
+/// The crate's features for zstd and LZ4 are off, because each would add C code to the build of the node.
 fn decode_batch(data: &mut Bytes) -> anyhow::Result<RecordSet> {
     /// The end of a batch's attributes. Their lowest three bits are the codec.
     const ATTRIBUTES_END: usize = 22;
-    if data.get(ATTRIBUTES_END).is_some_and(|attributes| attributes & 7 == Compression::Zstd as u8) {
-        let unpack = |packed: &mut Bytes, _| Ok(Bytes::from(zstd::decode_all(packed.as_ref())?));
+
+    let unpack = |packed: &mut Bytes, codec| {
+        let mut plain = Vec::new();
+        match codec {
+            Compression::Zstd => zstd::stream::copy_decode(packed.as_ref(), &mut plain)?,
+            _ => _ = std::io::copy(&mut lz4_flex::frame::FrameDecoder::new(packed.as_ref()), &mut plain)?,
+        }
+        Ok(Bytes::from(plain))
+    };
+    let codec = data.get(ATTRIBUTES_END).map_or(0, |attributes| attributes & 7);
+    if [Compression::Zstd as u8, Compression::Lz4 as u8].contains(&codec) {
         return RecordBatchDecoder::decode_with_custom_compression(data, Some(unpack));
     }
     RecordBatchDecoder::decode(data)

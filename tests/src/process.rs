@@ -11,6 +11,8 @@ use std::thread::JoinHandle;
 use anyhow::{Context, anyhow, bail, ensure};
 use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
+use tempfile::TempDir;
+use tidegate_client::Client;
 
 use crate::ports::ReservedPort;
 use crate::wait::{TIMEOUT, poll};
@@ -271,6 +273,32 @@ impl Drop for Process {
         // An error means that the node has already ended.
         let _ = self.child.kill();
         let _ = self.child.wait();
+    }
+}
+
+/// A node on a temporary directory. It is killed when dropped.
+#[derive(Debug)]
+pub struct TempNode {
+    process: Process,
+    _data: TempDir,
+}
+
+impl TempNode {
+    /// # Errors
+    /// As [`Process::start`].
+    pub fn start() -> anyhow::Result<Self> {
+        let data = tempfile::tempdir()?;
+        Ok(Self { process: Process::start(data.path())?, _data: data })
+    }
+
+    pub fn address(&self) -> SocketAddr {
+        self.process.address()
+    }
+
+    /// # Errors
+    /// None with a valid address.
+    pub fn client(&self) -> anyhow::Result<Client> {
+        Ok(Client::new(&self.process.url())?)
     }
 }
 

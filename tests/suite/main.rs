@@ -1,4 +1,4 @@
-//! Tests of the whole system. They are one binary, because linking RocksDB takes long.
+//! Tests of the whole system. They start the binary; those that link the node are in `server/tests/embedded`.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "all of it is tests: a failure here is a failed test")]
 

@@ -6,7 +6,7 @@
 
 #[cfg(test)]
 mod openapi;
-mod routes;
+pub mod routes;
 
 use tidegate_api::AdminRoutes;
 

@@ -3,15 +3,24 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tidegate_cluster::Gateway;
 use tidegate_listener::accept::ConnectionLimit;
 use tidegate_listener::jwt::Issuers;
 use tidegate_listener::tls::Tls;
 use tidegate_types::limits::Limits;
 
+use crate::context::Context;
+use crate::wire::{Body, Request, WireError};
+
+/// Decodes a request that the connection does not handle itself. The future returns the body of the response.
+pub type Dispatch = for<'c> fn(&'c Context, &Request) -> Result<BoxFuture<'c, Result<Body, WireError>>, WireError>;
+
 /// What the listener needs of its node.
 #[derive(Debug)]
 pub struct KafkaConfig {
+    /// The handlers of all requests but Produce, Fetch and the login.
+    pub dispatch: Dispatch,
     /// The gateway of a client without a credential, on a node that needs none.
     pub gateway: Gateway,
     /// Whether a client has to log in, or have a certificate.

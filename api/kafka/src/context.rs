@@ -4,9 +4,9 @@ use std::sync::{Arc, OnceLock};
 
 use kafka_protocol::protocol::StrBytes;
 use serde_json::{Value, json};
-use tidegate_cluster::security::{AuditKind, AuditedCall, AuditedError, AuditedRequest};
 use tidegate_cluster::{Error, Gateway};
 use tidegate_listener::client::Client;
+use tidegate_model::security::{AuditKind, AuditedCall, AuditedError, AuditedRequest};
 use tidegate_types::SideEffects;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -14,37 +14,37 @@ use tokio::time::Instant;
 use crate::share_session::ShareSession;
 
 #[derive(Debug)]
-pub(crate) struct Connection {
-    pub(crate) client: Client,
+pub struct Connection {
+    pub client: Client,
     /// Rises with each connection that this process accepts.
-    pub(crate) number: u64,
-    pub(crate) accepted_at: Instant,
+    pub number: u64,
+    pub accepted_at: Instant,
     /// Why a handler wants the connection closed.
     pub(crate) closing: OnceLock<String>,
     /// Requests are handled one after the other, so the lock is never contended.
-    pub(crate) share_session: Mutex<Option<ShareSession>>,
+    pub share_session: Mutex<Option<ShareSession>>,
 }
 
 impl Connection {
     /// Closes the connection in place of the next response.
-    pub(crate) fn close(&self, reason: &str) {
+    pub fn close(&self, reason: &str) {
         self.closing.get_or_init(|| reason.to_owned());
     }
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct Context {
+pub struct Context {
     /// The gateway of the caller.
-    pub(crate) gateway: Gateway,
-    pub(crate) version: i16,
+    pub gateway: Gateway,
+    pub version: i16,
     pub(crate) correlation_id: i32,
-    pub(crate) client_id: StrBytes,
-    pub(crate) connection: Arc<Connection>,
+    pub client_id: StrBytes,
+    pub connection: Arc<Connection>,
 }
 
 impl Context {
     /// Makes a change, and records it in the audit topic unless it has failed without effects.
-    pub(crate) async fn audited<T, F: Future<Output = Result<T, Error>>>(
+    pub async fn audited<T, F: Future<Output = Result<T, Error>>>(
         &self,
         operation: &'static str,
         path: &str,

@@ -5,20 +5,20 @@ use std::fmt::Display;
 
 use kafka_protocol::ResponseError as Kafka;
 use kafka_protocol::protocol::StrBytes;
-use tidegate_cluster::security::{AccessError, ResourceType};
 use tidegate_cluster::{Error, MemberError};
+use tidegate_model::security::{AccessError, ResourceType};
 use tidegate_types::ErrorCode as Own;
 
 /// A message can repeat a name from the request, and must fit a string of the protocol.
 const MESSAGE_BYTES_MAX: usize = 1_000;
 
 /// The code for an operation on a topic, a partition or the cluster.
-pub(crate) fn code(error: &Error) -> i16 {
+pub fn code(error: &Error) -> i16 {
     translate(error).code()
 }
 
 /// The code for a call of a coordinator. After an error of its partition, the client looks for the coordinator again.
-pub(crate) fn coordinator_code(error: &Error) -> i16 {
+pub fn coordinator_code(error: &Error) -> i16 {
     let translated = match translate(error) {
         Kafka::NotLeaderOrFollower | Kafka::KafkaStorageError => Kafka::NotCoordinator,
         Kafka::RequestTimedOut | Kafka::NotEnoughReplicas => Kafka::CoordinatorNotAvailable,
@@ -35,13 +35,13 @@ pub(crate) fn count_for_partition(api: &'static str, code: i16) {
     }
 }
 
-pub(crate) fn message(error: &impl Display) -> Option<StrBytes> {
+pub fn message(error: &impl Display) -> Option<StrBytes> {
     let mut message = error.to_string();
     message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
     Some(StrBytes::from_string(message))
 }
 
-pub(crate) fn text(value: impl Display) -> StrBytes {
+pub fn text(value: impl Display) -> StrBytes {
     StrBytes::from_string(value.to_string())
 }
 
@@ -116,7 +116,7 @@ fn of_member(error: &MemberError) -> Kafka {
 
 #[cfg(test)]
 mod tests {
-    use tidegate_cluster::security::CredentialFault;
+    use tidegate_model::security::CredentialFault;
 
     use super::*;
 

@@ -1,16 +1,19 @@
 //! The front end for Kafka's protocol. It maps requests onto the [`Gateway`](tidegate_cluster::Gateway).
 //!
+//! This crate has the connections, Produce and Fetch. The other requests are in `tidegate-kafka-handlers`.
+//!
 //! The modules are layers. `docs/ARCHITECTURE.md` lists them in their order.
 
 mod config;
 mod connection;
-mod context;
-mod dispatch;
-mod errors;
-mod handlers;
+pub mod context;
+pub mod errors;
+pub mod names;
+pub mod records;
 mod sasl;
-mod share_session;
-mod wire;
+pub mod share_session;
+mod versions;
+pub mod wire;
 
-pub use self::config::KafkaConfig;
+pub use self::config::{Dispatch, KafkaConfig};
 pub use self::connection::serve;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use kafka_protocol::protocol::StrBytes;
 use rangemap::RangeMap;
-use tidegate_cluster::queues::{Address, QueueDefinition, Receipt, SourceIndex};
 use tidegate_cluster::{Error, Gateway, Permit, Pool};
+use tidegate_model::queues::{Address, QueueDefinition, Receipt, SourceIndex};
 use tidegate_types::Offset;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -21,18 +21,18 @@ const RANGES_KEPT: usize = 1_000;
 
 /// A partition as a request names it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct PartitionKey {
-    pub(crate) topic_id: Uuid,
-    pub(crate) index: i32,
+pub struct PartitionKey {
+    pub topic_id: Uuid,
+    pub index: i32,
 }
 
 #[derive(Debug)]
-pub(crate) struct ShareSession {
-    pub(crate) queue: Arc<QueueDefinition>,
-    pub(crate) member: StrBytes,
+pub struct ShareSession {
+    pub queue: Arc<QueueDefinition>,
+    pub member: StrBytes,
     /// That of the next request.
-    pub(crate) epoch: i32,
-    pub(crate) partitions: BTreeSet<PartitionKey>,
+    pub epoch: i32,
+    pub partitions: BTreeSet<PartitionKey>,
     held: BTreeMap<PartitionKey, RangeMap<i64, Hold>>,
     memory: Option<Permit>,
 }
@@ -48,20 +48,20 @@ struct Hold {
 }
 
 impl ShareSession {
-    pub(crate) fn new(queue: Arc<QueueDefinition>, member: &str) -> Self {
+    pub fn new(queue: Arc<QueueDefinition>, member: &str) -> Self {
         let member = StrBytes::from_string(member.to_owned());
         Self { queue, member, epoch: 0, partitions: BTreeSet::new(), held: BTreeMap::new(), memory: None }
     }
 
     /// Notes a record that the client holds up to a time.
-    pub(crate) fn hold(&mut self, at: PartitionKey, offset: i64, Receipt { address, lease }: Receipt, until: Instant) {
+    pub fn hold(&mut self, at: PartitionKey, offset: i64, Receipt { address, lease }: Receipt, until: Instant) {
         let hold = Hold { source: address.source, shift: address.offset.to_i64() - offset, lease, until };
         self.held.entry(at).or_default().insert(offset..offset + 1, hold);
     }
 
     /// Forgets the records at some offsets, and returns each with its receipt. As in Kafka, a record is no longer held
     /// when its lease has run out.
-    pub(crate) fn take(&mut self, at: PartitionKey, offsets: Range<i64>) -> Vec<(i64, Receipt)> {
+    pub fn take(&mut self, at: PartitionKey, offsets: Range<i64>) -> Vec<(i64, Receipt)> {
         let Some(held) = self.held.get_mut(&at).filter(|_| !offsets.is_empty()) else { return Vec::new() };
         let mut taken = Vec::new();
         let now = Instant::now();
@@ -80,7 +80,7 @@ impl ShareSession {
     }
 
     /// Forgets all records, and returns their receipts.
-    pub(crate) fn take_all(&mut self) -> Vec<Receipt> {
+    pub fn take_all(&mut self) -> Vec<Receipt> {
         let partitions = Vec::from_iter(self.held.keys().copied());
         partitions.into_iter().flat_map(|at| self.take(at, 0..i64::MAX)).map(|(_, receipt)| receipt).collect()
     }
@@ -89,7 +89,7 @@ impl ShareSession {
     ///
     /// # Errors
     /// [`Error::Overloaded`].
-    pub(crate) fn count_memory(&mut self, caller: &Gateway) -> Result<(), Error> {
+    pub fn count_memory(&mut self, caller: &Gateway) -> Result<(), Error> {
         if self.ranges() > RANGES_KEPT {
             let now = Instant::now();
             for held in self.held.values_mut() {

@@ -1,7 +1,7 @@
 //! Verifies credentials. Each protocol finds them in its own messages.
 
-use tidegate_cluster::security::{CredentialFault, Identity, Method, TokenSecret};
 use tidegate_cluster::{Error, Gateway, Principal};
+use tidegate_model::security::{CredentialFault, Identity, Method, TokenSecret};
 
 use crate::client::Client;
 use crate::jwt::{Issuers, JwtError};

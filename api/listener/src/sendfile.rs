@@ -13,9 +13,9 @@ use metrics::Counter;
 use rustix::fs::sendfile;
 use rustix::io::Errno;
 use tidegate_cluster::FileRange;
+use tidegate_model::tasks::{Running, run_blocking};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
-use tokio::task::JoinHandle;
 
 /// How long a part that was found in the page cache is expected to stay there.
 const FRESH: Duration = Duration::from_millis(200);
@@ -26,7 +26,7 @@ pub struct FileSender {
     /// When the current range was last known to be in the page cache.
     cached_at: Option<Instant>,
     /// Reads the current range into the page cache.
-    loading: Option<JoinHandle<io::Result<()>>>,
+    loading: Option<Running<io::Result<()>>>,
     counter: fn() -> Counter,
     /// Looked up when the connection sends its first file.
     sent_bytes: Option<Counter>,
@@ -89,7 +89,7 @@ impl FileSender {
         }
         let load = || {
             let range = range.clone();
-            tokio::task::spawn_blocking(move || range.load())
+            run_blocking(move || range.load())
         };
         let loaded = ready!(Pin::new(self.loading.get_or_insert_with(load)).poll(context));
         self.loading = None;

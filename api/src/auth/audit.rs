@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use reqwest::Url;
 use serde_json::Value;
-use tidegate_cluster::security::{AuditedError, TokenId};
+use tidegate_model::security::{AuditedError, TokenId};
 use tidegate_types::{ErrorCode, json_pointer};
 
 use crate::error::ApiError;

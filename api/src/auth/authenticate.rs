@@ -3,10 +3,10 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use tidegate_cluster::Gateway;
-use tidegate_cluster::security::{CredentialFault, TokenSecret};
 use tidegate_listener::auth::{self, AuthError, Credential};
 use tidegate_listener::client::Client;
 use tidegate_listener::jwt::JwtError;
+use tidegate_model::security::{CredentialFault, TokenSecret};
 use tidegate_types::ErrorCode;
 
 use super::credential::{HttpCredential, user_and_password};

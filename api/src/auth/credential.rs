@@ -5,8 +5,8 @@ use axum::http::header::{AUTHORIZATION, COOKIE, SEC_WEBSOCKET_PROTOCOL};
 use axum::http::{HeaderMap, Uri};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
-use tidegate_cluster::security::CredentialFault;
 use tidegate_listener::client::CredentialKey;
+use tidegate_model::security::CredentialFault;
 
 /// The subprotocol that carries a token begins with this.
 const BEARER_PROTOCOL: &str = "bearer.";

@@ -7,8 +7,8 @@ use std::time::Duration;
 use axum::body::Body;
 use bytes::Bytes;
 use http_body::{Body as HttpBody, Frame, SizeHint};
-use tidegate_cluster::security::{Direction, InFlight};
 use tidegate_cluster::{Error, Gateway};
+use tidegate_model::security::{Direction, InFlight};
 use tokio::time::{Sleep, sleep};
 
 use super::revocation::RightsWatch;

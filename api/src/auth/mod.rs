@@ -1,4 +1,4 @@
-//! Finds out who sends a request. What that caller may do is decided by [`tidegate_cluster::security`].
+//! Finds out who sends a request. What that caller may do is decided by [`tidegate_model::security`].
 //!
 //! | module | subject |
 //! |---|---|

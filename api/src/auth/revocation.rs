@@ -5,7 +5,7 @@ use std::task::Context;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use tidegate_cluster::Gateway;
-use tidegate_cluster::security::Revision;
+use tidegate_model::security::Revision;
 
 /// Watches the rights of one caller.
 #[derive(Default)]

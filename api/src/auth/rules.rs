@@ -8,8 +8,8 @@ use std::collections::HashMap;
 
 use axum::http::Method;
 use percent_encoding::percent_decode_str;
-use tidegate_cluster::security::{AuditKind, Operation, RequestKind, Resource, ResourceType};
 use tidegate_cluster::{Error, Gateway};
+use tidegate_model::security::{AuditKind, Operation, RequestKind, Resource, ResourceType};
 use utoipa::openapi::OpenApi;
 
 use crate::operation_list::{Endpoint, endpoints};

@@ -51,15 +51,23 @@ impl hyper::service::Service<Request<Incoming>> for HttpService {
     fn call(&self, request: Request<Incoming>) -> ResponseFuture {
         self.activity.set_phase(BUSY);
         let activity = Arc::clone(&self.activity);
-        let mut request = match (self.shortcut)(request.map(Body::new), &self.client) {
+        let is_get = request.method() == Method::GET && request.version() == Version::HTTP_11;
+        let sendfile_queue = self.sendfile_queue.clone().filter(|_| is_get);
+
+        // A fetch can be a long poll also on the shortcut.
+        let mut request = request.map(Body::new);
+        if is_get {
+            copy_uri(&mut request);
+        }
+        let mut request = match (self.shortcut)(request, &self.client) {
             ControlFlow::Break(answer) => {
-                return ResponseFuture { response: Either::Left(answer), activity, sendfile_queue: None };
+                return ResponseFuture { response: Either::Left(answer), activity, sendfile_queue };
             }
             ControlFlow::Continue(request) => request,
         };
-        // The URI is a part of hyper's read buffer, and a long poll would keep that buffer with it.
-        if let Ok(copy) = Uri::try_from(request.uri().to_string()) {
-            *request.uri_mut() = copy;
+
+        if !is_get {
+            copy_uri(&mut request);
         }
         request.extensions_mut().insert(Arc::clone(&self.client));
         if !request.body().is_end_stream() {
@@ -68,10 +76,15 @@ impl hyper::service::Service<Request<Incoming>> for HttpService {
         if request.headers().contains_key(UPGRADE) {
             request.extensions_mut().insert(self.guard.clone());
         }
-        let can_send_files = request.method() == Method::GET && request.version() == Version::HTTP_11;
-        let sendfile_queue = self.sendfile_queue.clone().filter(|_| can_send_files);
         let response = Either::Right(tower::Service::call(&mut self.app.clone(), request));
         ResponseFuture { response, activity, sendfile_queue }
+    }
+}
+
+/// The URI is a part of hyper's read buffer, and a long poll would keep that buffer with it.
+fn copy_uri(request: &mut Request<Body>) {
+    if let Ok(copy) = Uri::try_from(request.uri().to_string()) {
+        *request.uri_mut() = copy;
     }
 }
 

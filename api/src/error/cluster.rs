@@ -3,9 +3,9 @@
 use axum::http::HeaderValue;
 use axum::http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use serde_json::{Value, json};
-use tidegate_cluster::error::{Difference, RangeReason};
-use tidegate_cluster::security::{AccessError, CredentialFault};
 use tidegate_cluster::{CommitError, MemberError, TransactionError};
+use tidegate_model::error::{Difference, RangeReason};
+use tidegate_model::security::{AccessError, CredentialFault};
 use tidegate_types::suggest::nearest;
 use tidegate_types::{BatchError, Offset, cluster_config, topic_config};
 

@@ -13,7 +13,7 @@ use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
-use tidegate_cluster::error::Violation;
+use tidegate_model::error::Violation;
 use tidegate_types::{ErrorCode, SideEffects};
 
 pub use status::status_of;
@@ -261,7 +261,7 @@ impl IntoResponse for ApiError {
 #[cfg(test)]
 mod tests {
     use tidegate_cluster::Error;
-    use tidegate_cluster::error::RangeReason;
+    use tidegate_model::error::RangeReason;
     use tidegate_types::Offset;
 
     use super::*;

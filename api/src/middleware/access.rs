@@ -10,8 +10,8 @@ use axum::http::header::{
 use axum::http::{HeaderMap, HeaderValue, Method, Uri};
 use axum::response::Response;
 use tidegate_cluster::Gateway;
-use tidegate_cluster::security::{AuditKind, AuditedCall, AuditedRequest, CredentialFault, InFlight};
 use tidegate_listener::client::Client;
+use tidegate_model::security::{AuditKind, AuditedCall, AuditedRequest, CredentialFault, InFlight};
 use tidegate_types::{ErrorCode, SideEffects};
 
 use super::host_check::HostAndOriginCheck;

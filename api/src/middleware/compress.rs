@@ -11,6 +11,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use http_body::Body as _;
 use http_body_util::BodyExt;
+use tidegate_model::tasks::run_blocking;
 
 use crate::request::ContentCoding;
 use crate::response::counted_body;
@@ -88,7 +89,7 @@ async fn compress_on_thread(coding: ContentCoding, plain: Bytes) -> Option<Vec<u
     if plain.len() <= INLINE_BYTES_MAX {
         return compress(coding, &plain);
     }
-    tokio::task::spawn_blocking(move || compress(coding, &plain)).await.ok().flatten()
+    run_blocking(move || compress(coding, &plain)).await.ok().flatten()
 }
 
 /// Compresses at the fastest levels, because a response is read only once.

@@ -32,6 +32,7 @@ use http_body_util::BodyExt;
 use tidegate_cluster::Gateway;
 use tidegate_cluster::fetch_wait::measured;
 use tidegate_listener::client::Client;
+use tidegate_model::tasks;
 use tidegate_types::ErrorCode;
 use tower::{Layer, Service};
 use tracing::Instrument;
@@ -152,7 +153,7 @@ impl MiddlewareLayer {
 
 /// Completes a request in a task. Otherwise a client that disconnects could make a change without its audit event.
 fn detached(answer: PendingResponse) -> PendingResponse {
-    let task = tokio::spawn(answer);
+    let task = tasks::run(answer);
     Box::pin(async {
         task.await.unwrap_or_else(|error| Ok(ApiError::fault(ErrorCode::Internal, error).into_response()))
     })

@@ -10,6 +10,7 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use tidegate_cluster::peer::body::{BodyPart, PeerBody};
+use tidegate_model::tasks::run_blocking;
 
 use crate::connection::{PlaceholderBody, SendfileQueue};
 
@@ -39,7 +40,7 @@ impl AnswerBody {
         };
         match body.0.iter().map(part).collect() {
             Some(parts) => Ok(Self { parts, bytes_left: body.0.iter().map(BodyPart::bytes).sum() }),
-            None => Ok(tokio::task::spawn_blocking(move || body.read()).await??.into()),
+            None => Ok(run_blocking(move || body.read()).await??.into()),
         }
     }
 

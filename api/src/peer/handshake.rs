@@ -7,8 +7,8 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ring::hmac;
-use tidegate_cluster::metadata::version::Versions;
 use tidegate_cluster::peer::message;
+use tidegate_model::metadata::version::Versions;
 
 pub(super) const HELLO: &str = "/peer/hello";
 pub(super) const PROOF: &str = "/peer/proof";

@@ -20,11 +20,13 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use parking_lot::Mutex;
 use tidegate_cluster::peer::{CallFailure, PeerAddress, Transport, Unreachable};
 use tidegate_listener::tls::Tls;
+use tidegate_model::tasks::spawn;
 use tidegate_types::NodeId;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, timeout};
+use tokio_util::either::Either;
 
 use super::handshake::{
     self, FRAME_BYTES, HANDSHAKE_TIMEOUT, IDLE_MAX, MESSAGE_BYTES_MAX, PROOF_HEADER, PeerSecret, Side, VERSIONS,
@@ -184,7 +186,7 @@ impl HttpTransport {
         let (sender, connected) = oneshot::channel();
         let route = to.route.to_owned();
         let address = to.address.to_owned();
-        tokio::spawn(async move {
+        spawn(async move {
             let to = Target { route: &route, address: &address };
             let result = timeout(HANDSHAKE_TIMEOUT, Box::pin(open(to, &secret, tls.as_ref(), false))).await;
             if let Err(Ok(connection)) = sender.send(result.unwrap_or_else(|_| Err(late()))) {
@@ -253,13 +255,11 @@ async fn open(to: Target<'_>, secret: &PeerSecret, tls: Option<&Tls>, is_shared:
     })?;
     // If the socket refuses the option, its first write fails as well.
     let _ = stream.set_nodelay(true);
-    let begun = match tls {
-        Some(tls) => {
-            begin(tls.connect(stream, to.address).await.map_err(|error| not_connected(&error))?, is_shared).await
-        }
-        None => begin(stream, is_shared).await,
+    let stream = match tls {
+        Some(tls) => Either::Left(tls.connect(stream, to.address).await.map_err(|error| not_connected(&error))?),
+        None => Either::Right(stream),
     };
-    let mut connection = begun.map_err(|error| not_connected(&error))?;
+    let mut connection = begin(stream, is_shared).await.map_err(|error| not_connected(&error))?;
     let rejected = |reason: &str| Failed { failure: CallFailure::Rejected, reason: reason.to_owned() };
     let (nonce, hello) = handshake::hello();
     let hello = step(&mut connection, handshake::HELLO, hello).await?;
@@ -286,7 +286,7 @@ async fn begin(
     let stream = TokioIo::new(stream);
     if !is_shared {
         let (connection, driver) = http1::handshake(stream).await?;
-        tokio::spawn(driver);
+        spawn(async { _ = driver.await });
         return Ok(Connection::Own(connection));
     }
     let mut builder = http2::Builder::new(TokioExecutor::new());
@@ -300,7 +300,7 @@ async fn begin(
         .initial_connection_window_size(WINDOW_BYTES)
         .max_frame_size(FRAME_BYTES);
     let (connection, driver) = builder.max_local_error_reset_streams(None).handshake(stream).await?;
-    tokio::spawn(driver);
+    spawn(async { _ = driver.await });
     Ok(Connection::Shared(connection))
 }
 

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use serde_json::json;
-use tidegate_cluster::security::{Operation, Resource};
 use tidegate_cluster::{
     AbortReason, CommittedTransaction, Gateway, GroupCursor, GroupProgress, NamedProducer, OffsetCommit,
     ProduceOptions, ProduceResponse, RetryBy, StepError, StepPart, TransactionOptions, TransactionStep,
 };
+use tidegate_model::security::{Operation, Resource};
 use tidegate_types::topic_config::Durability;
 use tidegate_types::{ErrorCode, GroupId, MemberId, Offset, PartitionIndex, TopicName, TransactionId};
 

@@ -11,8 +11,10 @@ use reqwest::Url;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::redirect::Policy;
 use tidegate_cluster::Gateway;
-use tidegate_cluster::queues::{Push, PushAttempt, SigningKey};
+use tidegate_cluster::PushAttempt;
 use tidegate_listener::tls::{outgoing, with_causes};
+use tidegate_model::queues::{Push, SigningKey};
+use tidegate_model::tasks::run_blocking;
 use tidegate_types::Timestamp;
 use tidegate_types::cluster_config;
 use tokio::net::lookup_host;
@@ -133,7 +135,7 @@ impl Endpoint {
         }
 
         let is_https = guard.url.scheme() == "https";
-        let tls = tokio::task::spawn_blocking(move || outgoing(None, is_https)).await;
+        let tls = run_blocking(move || outgoing(None, is_https)).await;
         let tls = tls.map_err(|error| error.to_string())?.map_err(|error| format!("TLS cannot be set up: {error}"))?;
         let time = Duration::from_millis(push.timeout_ms.into());
         let guard = Arc::new(guard);

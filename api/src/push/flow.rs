@@ -16,7 +16,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use tidegate_cluster::queues::Verdict;
+use tidegate_model::queues::Verdict;
 use tokio::time::Instant;
 
 /// The answers in a row that open the breaker.

@@ -7,8 +7,8 @@ use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use bytes::Bytes;
 use ring::{digest, hmac};
 use serde_json::json;
-use tidegate_cluster::queues::{PushFormat, QueueDefinition, SigningKey};
 use tidegate_cluster::{Admission, Error, Job};
+use tidegate_model::queues::{PushFormat, QueueDefinition, SigningKey};
 use tidegate_types::Timestamp;
 use uuid::Uuid;
 

@@ -18,7 +18,8 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use tidegate_cluster::Gateway;
-use tidegate_cluster::queues::{PushAttempt, QueueDefinition};
+use tidegate_cluster::PushAttempt;
+use tidegate_model::queues::QueueDefinition;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 

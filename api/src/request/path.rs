@@ -7,8 +7,8 @@ use axum::extract::{FromRequestParts, RawPathParams};
 use axum::http::request::Parts;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use tidegate_cluster::security::TokenId;
 use tidegate_cluster::{Error, Gateway, GroupCursor, InvalidCursor, Topic};
+use tidegate_model::security::TokenId;
 use tidegate_types::limits::PRODUCER_NAME_BYTES_MAX;
 use tidegate_types::{ErrorCode, GroupId, MemberId, NodeId, PartitionIndex, TopicName, TransactionId, TransactionalId};
 use utoipa::IntoParams;
@@ -286,7 +286,7 @@ impl GroupMemberPath {
     ///
     /// # Errors
     /// 400 `invalid-cursor`.
-    pub(crate) fn read_cursor(&self, text: &str) -> Result<GroupCursor, ApiError> {
+    pub fn read_cursor(&self, text: &str) -> Result<GroupCursor, ApiError> {
         let bytes = URL_SAFE_NO_PAD.decode(text).map_err(|_| InvalidCursor);
         Ok(bytes.and_then(|bytes| GroupCursor::decode(&bytes, &self.group, &self.member)).map_err(Error::from)?)
     }

@@ -19,7 +19,7 @@ use http_body::{Body as HttpBody, Frame, SizeHint};
 use metrics::Counter;
 use tidegate_cluster::stored::Pieces;
 use tidegate_cluster::{Admission, Error, FileRange, FileRanges, Permit};
-use tokio::task::JoinHandle;
+use tidegate_model::tasks::{Running, run_blocking};
 
 use super::counted_body::counted;
 
@@ -80,7 +80,7 @@ pub(crate) fn sendfile_bytes() -> Counter {
 struct FileBody {
     pieces: Pieces,
     bytes_left: u64,
-    reading: Option<JoinHandle<io::Result<Vec<u8>>>>,
+    reading: Option<Running<io::Result<Vec<u8>>>>,
     permit: Arc<Permit>,
     is_used: Arc<AtomicBool>,
 }
@@ -92,9 +92,9 @@ impl FileBody {
         Self { pieces, bytes_left, reading: None, permit: Arc::new(permit), is_used: Arc::default() }
     }
 
-    fn read_next(&mut self) -> Option<JoinHandle<io::Result<Vec<u8>>>> {
+    fn read_next(&mut self) -> Option<Running<io::Result<Vec<u8>>>> {
         let pieces = self.pieces.next_group()?;
-        Some(tokio::task::spawn_blocking(move || FileRange::read_all(&pieces)))
+        Some(run_blocking(move || FileRange::read_all(&pieces)))
     }
 }
 

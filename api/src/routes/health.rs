@@ -1,4 +1,4 @@
-//! Liveness, readiness and metrics of the node. They are available while the node starts and stops.
+//! Liveness and readiness of the node. They are available while the node starts and stops.
 
 use axum::Router;
 use axum::extract::RawQuery;
@@ -6,8 +6,8 @@ use axum::http::header::{ALLOW, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_
 use axum::response::IntoResponse;
 use axum::routing::{get, options};
 use serde::Serialize;
-use tidegate_cluster::security::{Operation, Resource};
 use tidegate_cluster::{ClusterDescription, Error};
+use tidegate_model::security::{Operation, Resource};
 use tidegate_types::ErrorCode;
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
@@ -22,7 +22,7 @@ const NO_STORE: &str = "no-store";
 const METHODS: &str = "GET, HEAD, OPTIONS";
 
 pub(super) fn router() -> OpenApiRouter<ApiState> {
-    OpenApiRouter::new().routes(routes!(get_liveness)).routes(routes!(get_readiness)).routes(routes!(get_metrics))
+    OpenApiRouter::new().routes(routes!(get_liveness)).routes(routes!(get_readiness))
 }
 
 /// What load balancers ask for if nothing is configured: `GET /`, and `OPTIONS` on any of these paths. The document
@@ -121,20 +121,4 @@ async fn get_readiness(state: ApiState, RawQuery(query): RawQuery) -> Result<imp
     }
     let health = query.is_verbose().then(|| Health::from(&cluster.health));
     Ok(([(CACHE_CONTROL, NO_STORE)], JsonBody(HealthReport { status: "ready", health })))
-}
-
-/// Metrics in Prometheus' text format.
-#[derive(Debug, ToSchema)]
-#[schema(value_type = String)]
-pub(crate) struct MetricsText(());
-
-/// Get the node's metrics
-///
-/// Returns all metrics in Prometheus' text format.
-#[utoipa::path(
-    get, path = "/metrics", operation_id = "getMetrics", tag = "health",
-    responses((status = 200, description = "The metrics", body = MetricsText, content_type = "text/plain"))
-)]
-async fn get_metrics(state: ApiState) -> impl IntoResponse {
-    ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8"), (CACHE_CONTROL, NO_STORE)], state.metrics().await)
 }

@@ -5,11 +5,11 @@
 //! |---|---|
 //! | `produce` | writing records |
 //! | `read` | fetching, following, searching and exporting records; the handshake of the WebSocket |
-//! | `groups` | the members and offsets of consumer groups |
+//! | `groups` | the members of consumer groups |
 //! | [`work`] | the workers of queues |
 //! | `transactions` | writing and ending transactions |
-//! | `health` | health checks and metrics |
-//! | `shortcut` | produces that reach their handlers without the router |
+//! | `health` | health checks |
+//! | `shortcut` | produces and fetches that reach their handlers without the router |
 
 mod groups;
 pub(crate) mod health;

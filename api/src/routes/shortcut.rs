@@ -1,4 +1,5 @@
-//! Passes produces to their handlers without the router, which takes a fifth of the instructions of a small produce.
+//! Passes produces and fetches to their handlers without the router, which takes a fifth of the instructions of a small
+//! request.
 //!
 //! The middleware and the handlers are the same on both ways. A request whose path or query cannot be read takes the
 //! router, so only the extractors make those problems.
@@ -17,19 +18,21 @@ use tidegate_types::{PartitionIndex, TopicName};
 
 use super::produce::raw::{ProduceRawQuery, produce_raw};
 use super::produce::records::{ProduceQuery, ProduceToPartitionQuery, produce_records, produce_to_partition};
+use super::read::fetch::query::{FetchBatchesQuery, FetchQuery};
+use super::read::fetch::{fetch_batches, fetch_records};
 use crate::connection::Shortcut;
 use crate::error::ApiError;
 use crate::middleware::MiddlewareLayer;
 use crate::request::{PartitionPath, Query, TopicPath, parse_query, path_number};
 use crate::state::ApiState;
 
-/// The shortcut to `produceRaw`, `produceRecords` and `produceToPartition`.
-pub(crate) fn to_produces(state: ApiState, middleware: MiddlewareLayer) -> Shortcut {
-    Arc::new(move |request, client| match Produce::of(&request) {
-        Some(produce) => {
-            let template = Some(produce.template());
+/// The shortcut to the routes of [`Route`].
+pub(crate) fn to_records(state: ApiState, middleware: MiddlewareLayer) -> Shortcut {
+    Arc::new(move |request, client| match Route::of(&request) {
+        Some(route) => {
+            let template = Some(route.template());
             let state = state.clone();
-            let handle = |request, caller| produce.call(state.for_caller(caller), request).map(respond);
+            let handle = |request, caller| route.call(state.for_caller(caller), request).map(respond);
             ControlFlow::Break(middleware.around(request, template, client, handle))
         }
         None => ControlFlow::Continue(request),
@@ -41,16 +44,18 @@ fn respond(result: Result<Response, ApiError>) -> Result<Response, Infallible> {
 }
 
 /// A handler, and what it takes from the path and the query.
-enum Produce {
+enum Route {
     Raw(TopicPath, ProduceRawQuery),
     Records(TopicPath, ProduceQuery),
     ToPartition(PartitionPath, ProduceToPartitionQuery),
+    Fetch(PartitionPath, FetchQuery),
+    FetchBatches(PartitionPath, FetchBatchesQuery),
 }
 
-impl Produce {
+impl Route {
     /// `None` if the request takes the router.
     fn of(request: &Request) -> Option<Self> {
-        if request.method() != Method::POST || request.version() != Version::HTTP_11 {
+        if request.version() != Version::HTTP_11 {
             return None;
         }
         // Only the router prepares upgrades.
@@ -61,14 +66,26 @@ impl Produce {
         let (topic, rest) = request.uri().path().strip_prefix("/v1/topics/")?.split_once(['/'])?;
         let topic = TopicName::new(topic).ok()?;
         let query = request.uri().query().unwrap_or_default();
-        Some(match rest {
-            "raw" => Self::Raw(TopicPath { topic }, parse_query(query).ok()?),
-            "records" => Self::Records(TopicPath { topic }, parse_query(query).ok()?),
-            _ => {
-                let partition =
-                    PartitionIndex::new(path_number(rest.strip_prefix("partitions/")?.strip_suffix("/records")?)?);
-                Self::ToPartition(PartitionPath { topic, partition }, parse_query(query).ok()?)
-            }
+        let in_partition = |route: &str| {
+            let number = rest.strip_prefix("partitions/")?.strip_suffix(route)?;
+            Some(PartitionIndex::new(path_number(number)?))
+        };
+
+        Some(match (request.method(), rest) {
+            (&Method::POST, "raw") => Self::Raw(TopicPath { topic }, parse_query(query).ok()?),
+            (&Method::POST, "records") => Self::Records(TopicPath { topic }, parse_query(query).ok()?),
+            (&Method::POST, _) => Self::ToPartition(
+                PartitionPath { topic, partition: in_partition("/records")? },
+                parse_query(query).ok()?,
+            ),
+            (&Method::GET, _) => match in_partition("/records") {
+                Some(partition) => Self::Fetch(PartitionPath { topic, partition }, parse_query(query).ok()?),
+                None => {
+                    let partition = in_partition("/batches")?;
+                    Self::FetchBatches(PartitionPath { topic, partition }, parse_query(query).ok()?)
+                }
+            },
+            _ => return None,
         })
     }
 
@@ -77,7 +94,8 @@ impl Produce {
         match self {
             Self::Raw(..) => "/v1/topics/{topic}/raw",
             Self::Records(..) => "/v1/topics/{topic}/records",
-            Self::ToPartition(..) => "/v1/topics/{topic}/partitions/{partition}/records",
+            Self::ToPartition(..) | Self::Fetch(..) => "/v1/topics/{topic}/partitions/{partition}/records",
+            Self::FetchBatches(..) => "/v1/topics/{topic}/partitions/{partition}/batches",
         }
     }
 
@@ -86,6 +104,8 @@ impl Produce {
             Self::Raw(path, query) => Box::pin(produce_raw(state, path, Query(query), request)),
             Self::Records(path, query) => Box::pin(produce_records(state, path, Query(query), request)),
             Self::ToPartition(path, query) => Box::pin(produce_to_partition(state, path, Query(query), request)),
+            Self::Fetch(path, query) => Box::pin(fetch_records(state, path, Query(query), request)),
+            Self::FetchBatches(path, query) => Box::pin(fetch_batches(state, path, Query(query), request)),
         }
     }
 }
@@ -97,24 +117,28 @@ mod tests {
     use super::*;
 
     fn operation(method: &str, uri: &str) -> Option<String> {
-        let template =
-            Produce::of(&Request::builder().method(method).uri(uri).body(Body::empty()).unwrap())?.template();
+        let template = Route::of(&Request::builder().method(method).uri(uri).body(Body::empty()).unwrap())?.template();
         let document = crate::routes::router().into_openapi();
-        document.paths.paths[template].post.as_ref().unwrap().operation_id.clone()
+        let item = &document.paths.paths[template];
+        if method == "GET" { &item.get } else { &item.post }.as_ref().unwrap().operation_id.clone()
     }
 
     /// Each shortcut names the route of its handler.
     #[test]
-    fn produces_have_their_routes() {
+    fn shortcuts_have_their_routes() {
         assert_eq!(operation("POST", "/v1/topics/t/raw?partition=1").unwrap(), "produceRaw");
         assert_eq!(operation("POST", "/v1/topics/t/records").unwrap(), "produceRecords");
         assert_eq!(operation("POST", "/v1/topics/t/partitions/10/records?acks=none").unwrap(), "produceToPartition");
+        assert_eq!(operation("GET", "/v1/topics/t/partitions/0/records?offset=1").unwrap(), "fetchRecords");
+        assert_eq!(operation("GET", "/v1/topics/t/partitions/0/batches?offset=1").unwrap(), "fetchBatches");
     }
 
     /// Other operations take the router, and so do paths and queries that need decoding or are wrong.
     #[test]
     fn other_requests_take_the_router() {
         assert_eq!(operation("GET", "/v1/topics/t/records"), None);
+        assert_eq!(operation("POST", "/v1/topics/t/partitions/0/batches"), None);
+        assert_eq!(operation("GET", "/v1/topics/t/partitions/0/records/1"), None);
         for rest in [
             "t/records/stream",
             "t/raw/",

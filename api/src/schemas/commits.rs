@@ -21,7 +21,7 @@ const METADATA_BYTES_MAX: usize = 4_096;
 /// An offset to commit.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"topic": "orders", "partition": 0, "next_offset": 1042, "expected_next_offset": 1000}))]
-pub(crate) struct OffsetItem {
+pub struct OffsetItem {
     /// The topic.
     topic: String,
     /// The partition.
@@ -42,7 +42,7 @@ pub(crate) struct OffsetItem {
 
 /// # Errors
 /// 422 `validation-failed`, with a pointer below `/offsets`.
-pub(crate) fn commits(offsets: Vec<OffsetItem>) -> Result<Vec<OffsetCommit>, ApiError> {
+pub fn commits(offsets: Vec<OffsetItem>) -> Result<Vec<OffsetCommit>, ApiError> {
     require_range("/offsets", offsets.len(), 1, OFFSETS_MAX)?;
     let commits =
         offsets.into_iter().enumerate().map(|(index, item)| item.into_commit(index)).collect::<Result<Vec<_>, _>>()?;

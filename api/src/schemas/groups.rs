@@ -160,7 +160,7 @@ impl JoinGroup {
 ///
 /// # Errors
 /// 422 `validation-failed`.
-pub(crate) fn parse_topics(names: &[String]) -> Result<BTreeSet<TopicName>, ApiError> {
+pub fn parse_topics(names: &[String]) -> Result<BTreeSet<TopicName>, ApiError> {
     require_range("/topics", names.len(), 0, TOPICS_MAX)?;
     let parse = |(index, name): (usize, &String)| {
         TopicName::new(name)

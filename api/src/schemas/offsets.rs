@@ -1,4 +1,4 @@
-//! The offsets of written records. Responses and the problems of partial writes both have them.
+//! Offsets that several routes share: those of written records, and the two ends of a partition.
 
 use serde_json::Value;
 use utoipa::ToSchema;
@@ -46,4 +46,14 @@ pub(crate) struct KafkaRestOffset {
     error_code: Value,
     /// `null`, or whether the record may have been written.
     error: Value,
+}
+
+/// The beginning or the end of a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum End {
+    /// The earliest record.
+    Earliest,
+    /// The last stable offset: only new records follow.
+    Latest,
 }

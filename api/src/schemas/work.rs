@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tidegate_cluster::queues::{Outcome, Verdict};
 use tidegate_cluster::{ReceiveRequest, Settle};
+use tidegate_model::queues::{Outcome, Verdict};
 use tidegate_types::Limits;
 use utoipa::ToSchema;
 
@@ -94,7 +94,7 @@ macro_rules! with_verdict_fields {
         impl $name {
             /// Takes the verdicts out of the request, in the order of its fields.
             $visibility fn take_verdicts(&mut self) -> Vec<tidegate_cluster::Settle> {
-                use tidegate_cluster::queues::Verdict;
+                use tidegate_model::queues::Verdict;
                 use $crate::schemas::work::verdicts;
 
                 let mut all = verdicts(self.ack.take().unwrap_or_default(), Verdict::Ack);

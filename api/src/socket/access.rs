@@ -5,8 +5,8 @@ use std::task::Context;
 use std::time::Duration;
 
 use tidegate_cluster::Gateway;
-use tidegate_cluster::security::{AuditKind, AuditedCall, Direction, InFlight, RequestKind};
 use tidegate_listener::client::Client;
+use tidegate_model::security::{AuditKind, AuditedCall, Direction, InFlight, RequestKind};
 use tidegate_types::TransactionId;
 
 use crate::auth::audit::is_refusal;

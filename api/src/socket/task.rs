@@ -12,9 +12,9 @@ use axum::http::Version;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use serde::Serialize;
-use tidegate_cluster::security::RequestKind;
 use tidegate_cluster::{Gateway, Permit};
 use tidegate_listener::client::Client;
+use tidegate_model::security::RequestKind;
 use tidegate_types::ErrorCode;
 use tokio::time::{Instant, Sleep, sleep};
 

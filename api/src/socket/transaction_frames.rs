@@ -2,7 +2,7 @@
 
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
-use tidegate_cluster::security::RequestKind;
+use tidegate_model::security::RequestKind;
 use utoipa::ToSchema;
 
 use crate::schemas::transactions::{ProducedPart, TransactionGroup, TransactionPart, TransactionQueue};

@@ -9,7 +9,7 @@
 //! | [`tasks`] | joining and heartbeats; on the active controller, fencing nodes and choosing voters |
 //! | [`quorum`] | the metadata quorum; only this module uses openraft |
 //!
-//! [`MetadataQuorum`]: tidegate_cluster::metadata::quorum::MetadataQuorum
+//! [`MetadataQuorum`]: tidegate_model::metadata::quorum::MetadataQuorum
 //! [`ControllerHandle`]: tidegate_cluster::controller::ControllerHandle
 
 pub mod quorum;

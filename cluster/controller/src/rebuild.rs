@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use tidegate_cluster::metadata::command::{Command, CommandResult};
-use tidegate_cluster::metadata::image::{ClusterSecret, NodeProcess};
-use tidegate_cluster::metadata::quorum::{MetadataQuorum as _, QuorumError};
 use tidegate_cluster::peer::NoPeers;
+use tidegate_model::metadata::command::{Command, CommandResult};
+use tidegate_model::metadata::image::{ClusterSecret, NodeProcess};
+use tidegate_model::metadata::quorum::{MetadataQuorum as _, QuorumError};
 use tidegate_storage::inspect::LostMetadata;
 use tidegate_storage::kv::KvStore;
 use tidegate_types::Timestamp;

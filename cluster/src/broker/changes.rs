@@ -3,9 +3,8 @@
 
 use std::sync::Arc;
 
+use tidegate_model::metadata::image::VersionedImage;
 use tokio::sync::watch;
-
-use crate::metadata::image::VersionedImage;
 
 /// Each channel gets a message after such a change was published.
 #[derive(Debug, Clone, Default)]

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use tidegate_model::log_state::PartitionRef;
+use tidegate_model::metadata::command::Command;
+use tidegate_model::metadata::history::{HistoryChange, Tombstone};
+use tidegate_model::metadata::image::Topic;
 use tidegate_storage::Removal;
 use tidegate_types::{Offset, PartitionIndex};
 
 use super::Broker;
-use crate::forward::{PartitionCall, PartitionRef};
-use crate::metadata::command::Command;
-use crate::metadata::history::{HistoryChange, Tombstone};
-use crate::metadata::image::Topic;
+use crate::forward::PartitionCall;
 
 impl Broker {
     pub(super) async fn run_compaction(self) {

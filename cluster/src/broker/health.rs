@@ -4,13 +4,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use tidegate_model::metadata::image::Topic;
+use tidegate_model::metadata::name_nodes;
 use tidegate_types::NodeId;
 use tokio::time::sleep;
 
 use super::Broker;
 use crate::faults::{Fault, FaultKind, Health};
-use crate::metadata::image::Topic;
-use crate::metadata::name_nodes;
 use crate::reports::{NodeReport, Reports, cut_from};
 
 /// The longest time between two reports.

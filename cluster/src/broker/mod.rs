@@ -16,6 +16,18 @@ use std::thread;
 
 use futures_util::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
+use tidegate_machines::groups::GroupCoordinator;
+use tidegate_machines::queues::QueueCoordinator;
+use tidegate_machines::transactions::TransactionCoordinator;
+use tidegate_model::error::Error;
+use tidegate_model::metadata::command::{Command, CommandRejection, CommandResult};
+use tidegate_model::metadata::image::{NodeProcess, Topic, VersionedImage};
+use tidegate_model::metadata::quorum::MetadataQuorum;
+use tidegate_model::metadata::recent::RecentChanges;
+use tidegate_model::security::audit::AuditQueue;
+use tidegate_model::security::password_checks::PasswordChecks;
+use tidegate_model::security::quota::Meters;
+use tidegate_model::security::{Accounts, Identity};
 use tidegate_storage::{PreviousShutdown, Store};
 use tidegate_types::{Clock, Timestamp, TopicName};
 use tokio::sync::watch;
@@ -24,32 +36,21 @@ use tokio_util::sync::CancellationToken;
 use self::changes::Changes;
 use crate::admission::Admission;
 use crate::caller::{Caller, Context};
+use crate::chunks::Chunks;
 use crate::config::BrokerConfig;
 use crate::controller::ControllerHandle;
 use crate::coordinator::Coordinators;
-use crate::error::Error;
 use crate::forward::{AppendQueues, Leaders, Logs};
-use crate::groups::GroupCoordinator;
 use crate::idempotence::ProducerIds;
-use crate::metadata::command::{Command, CommandRejection, CommandResult};
-use crate::metadata::image::{NodeProcess, Topic, VersionedImage};
-use crate::metadata::quorum::MetadataQuorum;
-use crate::metadata::recent::RecentChanges;
+use crate::markers::MarkerSender;
 use crate::peer::Transport;
 use crate::peer::body::PeerBody;
 use crate::peer::message::{Kind, PeerRequest, PeerResponse};
 use crate::pools::Pools;
-use crate::queues::Chunks;
-use crate::queues::host::QueueCoordinator;
 use crate::rates::RateHistory;
 use crate::replica_manager::{PartitionRegistry, RoleChanges};
-use crate::security::audit::AuditQueue;
-use crate::security::password_checks::PasswordChecks;
-use crate::security::quota::Meters;
-use crate::security::{Accounts, Identity};
 use crate::standing::Standing;
 use crate::subscription::{FetchContext, KeyIndexes};
-use crate::transactions::{MarkerSender, TransactionCoordinator};
 
 /// The parts of a broker. Nothing else may write to the store while the broker runs.
 #[derive(Debug)]
@@ -145,10 +146,18 @@ impl Broker {
             metadata: metadata.clone(),
         });
         let limits = &config.limits;
-        let groups = Coordinators::<GroupCoordinator>::start(&partitions, &fetch_context, limits, |no| match no {})?;
+        let groups =
+            Coordinators::<GroupCoordinator>::start(
+                Kind::Group,
+                &partitions,
+                &fetch_context,
+                limits,
+                |no| match no {},
+            )?;
         let queues = queues::start(&partitions, &fetch_context, limits)?;
         let markers = MarkerSender::new(&leaders, &groups, &queues, &quorum);
-        let transactions = Coordinators::start(&partitions, &fetch_context, limits, markers.clone().into_runner())?;
+        let transactions =
+            Coordinators::start(Kind::Transaction, &partitions, &fetch_context, limits, markers.clone().into_runner())?;
         let inner = Inner {
             appends: AppendQueues::new(Arc::clone(&leaders), &config.limits),
             leaders,

@@ -5,14 +5,15 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
+use tidegate_machines::transactions::{Call, OpenInPartition, Reply, TRANSACTIONS_TOPIC};
+use tidegate_model::log_state::PartitionRef;
+use tidegate_model::marker::Marker;
+use tidegate_model::tasks::spawn;
 use tidegate_types::{LeaderEpoch, Outcome, PartitionIndex};
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::Broker;
-use crate::append::Marker;
-use crate::forward::PartitionRef;
-use crate::transactions::{Call, OpenInPartition, Reply, TRANSACTIONS_TOPIC};
 
 /// The time between two looks. The coordinator is asked about the transactions that both have found.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
@@ -45,7 +46,7 @@ impl Broker {
             }
             questions.retain(|_, question| !question.is_finished());
             for (coordinator, open) in by_coordinator {
-                let ask = || AbortOnDropHandle::new(tokio::spawn(self.clone().abort_unknown(coordinator, open)));
+                let ask = || AbortOnDropHandle::new(spawn(self.clone().abort_unknown(coordinator, open)));
                 questions.entry(coordinator).or_insert_with(ask);
             }
             sleep(LOOK_INTERVAL).await;

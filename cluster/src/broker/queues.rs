@@ -6,16 +6,18 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
+use tidegate_machines::queues::calls::{Call, QueueCall, Reply};
+use tidegate_machines::queues::{QUEUES_TOPIC, QueueCoordinator, Trim};
+use tidegate_model::error::Error;
+use tidegate_model::log_state::PartitionRef;
+use tidegate_model::metadata::image::{MetadataImage, Topic};
+use tidegate_model::metadata::queue::QueueDefinition;
 use tidegate_types::{Limits, Offset, PartitionIndex};
 use tokio::time::{sleep, timeout};
 
 use crate::coordinator::Coordinators;
-use crate::error::Error;
-use crate::forward::{PartitionCall, PartitionRef};
-use crate::metadata::image::{MetadataImage, Topic};
-use crate::metadata::queue::QueueDefinition;
-use crate::queues::host::calls::{Call, QueueCall, Reply};
-use crate::queues::host::{QUEUES_TOPIC, QueueCoordinator, Trim};
+use crate::forward::PartitionCall;
+use crate::peer::message::Kind;
 use crate::replica_manager::{Holds, PartitionRegistry};
 use crate::subscription::FetchContext;
 
@@ -33,8 +35,9 @@ pub(super) fn start(
     limits: &Limits,
 ) -> Result<Queues, Error> {
     let own_context = Arc::clone(context);
-    let queues =
-        Coordinators::start(partitions, context, limits, move |it| trim(Arc::clone(&own_context), it).boxed())?;
+    let queues = Coordinators::start(Kind::Queue, partitions, context, limits, move |it| {
+        trim(Arc::clone(&own_context), it).boxed()
+    })?;
 
     // The coordinators have the partitions, so these must not keep the coordinators.
     let weak = Arc::downgrade(&queues);

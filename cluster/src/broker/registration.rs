@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
+use tidegate_model::error::Error;
+use tidegate_model::metadata::command::{Command, CommandRejection, CommandResult, PartitionId};
+use tidegate_model::metadata::image::{Node, NodeState};
+use tidegate_model::metadata::name_nodes;
+use tidegate_model::metadata::quorum::QuorumError;
 use tokio::time::{sleep, timeout};
 
 use super::Broker;
-use crate::error::Error;
-use crate::metadata::command::{Command, CommandRejection, CommandResult, PartitionId};
-use crate::metadata::image::{Node, NodeState};
-use crate::metadata::name_nodes;
-use crate::metadata::quorum::QuorumError;
 use crate::partition::HAND_OVER_MAX;
 use crate::standing::DOUBT_MAX;
 

@@ -1,18 +1,6 @@
 //! Runs a [`StateMachine`] on each partition of its topic that this node leads, and calls it from any node.
-//!
-//! | file | subject |
-//! |---|---|
-//! | [`machine`] | the trait |
-//! | [`task`] | replays one partition, decides calls, appends, and answers |
-//! | [`batches`] | the records of a machine as batches, and back |
-//! | [`producers`] | the transactions that are open in a machine's partition |
-//! | [`wire`] | Kafka's encoding of the fields of records |
 
-pub(crate) mod batches;
-mod machine;
-mod producers;
 mod task;
-pub(crate) mod wire;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,17 +9,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use serde_json::value::RawValue;
+use tidegate_machines::coordinator::{Message, StateMachine};
+use tidegate_model::error::Error;
+use tidegate_model::log_state::PartitionRef;
+use tidegate_model::tasks::spawn;
 use tidegate_types::{Limits, PartitionIndex, TopicName};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-pub(crate) use self::machine::{Answer, BatchKind, InternalTopic, StateMachine, Step};
-pub(crate) use self::producers::Producers;
 use self::task::{CallQueue, RunEffect};
-use crate::error::Error;
-use crate::forward::{LeaderAndEpoch, Leaders, PartitionRef, Retry, reply};
+use crate::forward::{Leaders, Retry, reply, unreadable_reply};
 use crate::partition::RoleChange;
-use crate::peer::message::{PeerError, PeerRequest};
+use crate::peer::message::{Kind, PeerError, PeerRequest};
 use crate::replica_manager::PartitionRegistry;
 use crate::subscription::FetchContext;
 
@@ -40,21 +30,13 @@ const TASK_WAIT: Duration = Duration::from_secs(5);
 
 /// The coordinators of one kind.
 pub(crate) struct Coordinators<M: StateMachine> {
+    /// The kind of the messages that carry calls between nodes.
+    kind: Kind,
     leaders: Arc<Leaders>,
     tasks: watch::Sender<BTreeMap<PartitionIndex, Task<M>>>,
     /// Starts and ends the tasks.
     supervisor: AbortOnDropHandle<()>,
-    /// [`call_remote`]. It is a pointer, because each front end would otherwise compile its own copy of the encoders
-    /// and decoders of all calls (docs/decisions/build-profiles.md).
-    call_remote: CallRemote<M>,
 }
-
-type CallRemote<M> = for<'a> fn(
-    &'a Leaders,
-    &'a PartitionRef,
-    LeaderAndEpoch,
-    <M as StateMachine>::Call,
-) -> BoxFuture<'a, Result<<M as StateMachine>::Reply, Error>>;
 
 struct Task<M: StateMachine> {
     queue: CallQueue<M>,
@@ -71,6 +53,7 @@ pub(crate) enum Recipient {
 impl<M: StateMachine> Coordinators<M> {
     /// Starts and ends tasks as the node becomes the leader of their partitions, and loses them.
     pub(crate) fn start(
+        kind: Kind,
         registry: &Arc<PartitionRegistry>,
         context: &Arc<FetchContext>,
         limits: &Limits,
@@ -86,8 +69,8 @@ impl<M: StateMachine> Coordinators<M> {
             limits.clone(),
             Arc::new(run_effect),
         );
-        let supervisor = AbortOnDropHandle::new(tokio::spawn(supervisor));
-        Ok(Arc::new(Self { leaders: Arc::clone(&context.leaders), tasks, supervisor, call_remote: call_remote::<M> }))
+        let supervisor = AbortOnDropHandle::new(spawn(supervisor));
+        Ok(Arc::new(Self { kind, leaders: Arc::clone(&context.leaders), tasks, supervisor }))
     }
 
     /// Ends all tasks.
@@ -131,7 +114,9 @@ impl<M: StateMachine> Coordinators<M> {
         if self.leaders.is_me(leader.node) {
             return self.call_local(at, call).await;
         }
-        (self.call_remote)(&self.leaders, at, leader, call).await
+
+        let reply = self.leaders.call_coordinator(at, leader, self.kind, &call.to_json()).await?;
+        M::Reply::from_json(reply.json()).map_err(unreadable_reply)
     }
 
     /// Sends a call whose answer does not matter, and that may be lost.
@@ -139,21 +124,24 @@ impl<M: StateMachine> Coordinators<M> {
         if !self.is_local(at) {
             let this = Arc::clone(self);
             let at = at.clone();
-            tokio::spawn(async move {
-                match recipient {
-                    Recipient::PresentLeader => this.call_once(&at, call).await.is_ok(),
-                    Recipient::AnyLeader => this.call(&at, call).await.is_ok(),
-                }
+            spawn(async move {
+                let _ = match recipient {
+                    Recipient::PresentLeader => this.call_once(&at, call).await,
+                    Recipient::AnyLeader => this.call(&at, call).await,
+                };
             });
         } else if let Some(task) = self.tasks.borrow().get(&at.partition) {
             task.queue.notify(call);
         }
     }
 
-    /// Answers a message of the kind [`StateMachine::KIND`]. It is never passed on.
+    /// Answers the call of another node. It is never passed on.
     pub(crate) async fn answer_peer(&self, request: &PeerRequest) -> Result<Bytes, PeerError> {
-        let ((at, call), _) = self.leaders.receive(request).await?;
-        Ok(reply(self.call_local(&at, call).await))
+        let ((at, call), _): ((PartitionRef, Box<RawValue>), _) = self.leaders.receive(request).await?;
+        let call =
+            M::Call::from_json(call.get().as_bytes()).map_err(|error| PeerError::Malformed(error.to_string()))?;
+
+        Ok(reply(self.call_local(&at, call).await.map(|reply| reply.to_json())))
     }
 
     /// As [`Coordinators::call_once`], but only if this node is the coordinator.
@@ -170,19 +158,6 @@ impl<M: StateMachine> Coordinators<M> {
         };
         queue.answer(call).await
     }
-}
-
-/// Sends a call to the coordinator on another node.
-fn call_remote<'a, M: StateMachine>(
-    leaders: &'a Leaders,
-    at: &'a PartitionRef,
-    leader: LeaderAndEpoch,
-    call: M::Call,
-) -> BoxFuture<'a, Result<M::Reply, Error>> {
-    Box::pin(async move {
-        let (reply, _) = leaders.call_node(at, leader, M::KIND, &(at, call)).await?;
-        Ok(reply)
-    })
 }
 
 /// Keeps one task for each partition of the topic `name` that this node leads.

@@ -13,18 +13,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use tidegate_machines::coordinator::{Answer, StateMachine, Step, batches};
+use tidegate_model::error::Error;
+use tidegate_model::metadata::image::{MetadataImage, VersionedImage};
+use tidegate_model::tasks::spawn;
 use tidegate_types::{Limits, Offset, RecordBatch, StoredBatches};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::batches;
-use super::machine::{Answer, StateMachine, Step};
 use crate::admission::Admission;
-use crate::error::Error;
 use crate::forward::Log;
-use crate::metadata::image::{MetadataImage, VersionedImage};
 use crate::partition::Partition;
 use crate::subscription::{FetchContext, FetchLimits, OffsetReset, ReadBound, StartPosition, Subscription};
 
@@ -129,7 +129,7 @@ pub(super) fn start<M: StateMachine>(
         run_effect,
         effects: JoinSet::new(),
     };
-    (CallQueue(sender), AbortOnDropHandle::new(tokio::spawn(task.run(queue))))
+    (CallQueue(sender), AbortOnDropHandle::new(spawn(task.run(queue))))
 }
 
 struct CoordinatorTask<M: StateMachine> {

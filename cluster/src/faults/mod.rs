@@ -14,11 +14,10 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
+use tidegate_model::metadata::evidence::Verdict;
+use tidegate_model::metadata::image::{MetadataImage, PartitionState};
+use tidegate_model::metadata::name_nodes;
 use tidegate_types::{Clock, NodeId, PartitionIndex, Timestamp, TopicId, TopicPartition};
-
-use crate::metadata::evidence::Verdict;
-use crate::metadata::image::{MetadataImage, PartitionState};
-use crate::metadata::name_nodes;
 
 /// A kind of fault, the worst first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use tidegate_model::metadata::image::Topic;
 use tidegate_types::time::ManualClock;
 use tidegate_types::{TopicConfig, TopicName};
 use uuid::Uuid;
 
 use super::*;
-use crate::metadata::image::Topic;
 
 fn topic(name: &str, id: u128) -> Arc<Topic> {
     Arc::new(Topic {

@@ -6,18 +6,19 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use tidegate_model::error::Error;
+use tidegate_model::log_state::{Generation, LogState, PartitionRef};
+use tidegate_model::marker::{Marker, MarkerReceipt};
+use tidegate_model::metadata::image::VersionedImage;
 use tidegate_storage::Isolation;
 use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, RecordBatch, StoredBatches, Timestamp};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use super::log_state::LogState;
-use super::messages::{AppendHead, Generation, PartitionCall, PartitionRef, Search, WRITE_WAIT, encode, reply};
+use super::messages::{AppendHead, PartitionCall, Search, WRITE_WAIT, encode, reply};
 use super::remote_error::RemoteError;
 use crate::admission::Admission;
-use crate::append::{AppendReceipt, Marker, MarkerReceipt, Payload};
-use crate::error::Error;
-use crate::metadata::image::VersionedImage;
+use crate::append::{AppendReceipt, Payload};
 use crate::partition::{Partition, PartitionOffsets};
 use crate::rates::NodeTraffic;
 use crate::replica_manager::PartitionRegistry;
@@ -97,7 +98,7 @@ impl OwnPartitions {
     }
 
     pub(super) fn describe(&self, of: &PartitionRef) -> Result<LogState, Error> {
-        let state = LogState::of(&*self.get(of)?);
+        let state = state_of(&*self.get(of)?);
         // The state is the leader's only if the epoch has not ended meanwhile.
         if self.get(of)?.epoch() == state.epoch { Ok(state) } else { Err(Error::LeaderUnavailable) }
     }
@@ -271,4 +272,29 @@ pub(super) async fn search(
 pub(super) async fn tail(partition: &Partition, count: u64, end: Offset) -> Result<Offset, Error> {
     let reader = partition.reader().clone();
     blocking(move || reader.tail(count, end)).await
+}
+
+/// The present state of a log of this node.
+pub(super) fn state_of(partition: &Partition) -> LogState {
+    let log_start = partition.reader().log_start();
+    let offsets = partition.offsets();
+    let epoch = offsets.role.epoch().unwrap_or(LeaderEpoch::ZERO);
+    let mut epochs = partition.reader().epochs();
+    if epochs.last().is_none_or(|(last, _)| *last < epoch) {
+        epochs.push((epoch, offsets.role_start));
+    }
+    LogState {
+        log_start,
+        high_watermark: offsets.high_watermark,
+        last_stable: offsets.last_stable,
+        records_end: offsets.records_end,
+        batches_end: offsets.batches_end,
+        latest_start: offsets.latest_start,
+        is_end_unknown: offsets.known_end().is_none(),
+        log_end: offsets.log_end,
+        epoch,
+        size_bytes: partition.reader().size_bytes(),
+        repairs: offsets.repairs,
+        epochs,
+    }
 }

@@ -12,16 +12,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use tidegate_model::error::Error;
+use tidegate_model::log_state::PartitionRef;
+use tidegate_model::tasks::spawn;
 use tidegate_types::producer_id::sequences_behind;
 use tidegate_types::{Limits, NodeId, Offset, ProducerStamp, RecordBatch};
 use tokio::time::{Instant, timeout_at};
 
 use super::leaders::{LEADER_WAIT, Leaders, Retry};
-use super::messages::{AppendHead, PartitionCall, PartitionRef};
+use super::messages::{AppendHead, PartitionCall};
 use super::remote_error::RemoteError;
 use crate::admission::{Admission, Permit};
 use crate::append::{Acks, AppendReceipt, AppendReply, Payload, PendingAppend, Redirect};
-use crate::error::Error;
 use crate::partition::AppendSlot;
 
 /// Appends that wait on one node.
@@ -200,7 +202,7 @@ impl Forward {
             .filter(|stamp| queues.get(&id).is_some_and(|queue| queue.has_later(*stamp)))
             .map(|stamp| Overtaken { producer_id: stamp.id, sequence: stamp.sequence });
         let start = |id: &QueueId| {
-            tokio::spawn(Arc::clone(&self.queues).forward(id.clone()));
+            spawn(Arc::clone(&self.queues).forward(id.clone()));
             Queue::default()
         };
         let queue = queues.entry(id).or_insert_with_key(start);

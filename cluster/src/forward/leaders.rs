@@ -8,20 +8,20 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
+use tidegate_model::error::Error;
+use tidegate_model::log_state::PartitionRef;
+use tidegate_model::marker::{Marker, MarkerReceipt};
+use tidegate_model::metadata::image::{MetadataImage, NodeState, PartitionState, Topic, VersionedImage};
 use tidegate_types::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicPartition};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::answers::OwnPartitions;
-use super::messages::{Envelope, PartitionCall, PartitionRef, WRITE_WAIT, decode, encode};
-use super::remote_error::RemoteError;
+use super::messages::{Envelope, PartitionCall, Reply, WRITE_WAIT, decode, encode};
 use crate::admission::Admission;
-use crate::append::{Marker, MarkerReceipt};
-use crate::error::Error;
-use crate::metadata::image::{MetadataImage, NodeState, PartitionState, Topic, VersionedImage};
 use crate::partition::HAND_OVER_MAX;
 use crate::peer::message::{Kind, PeerError, PeerRequest};
 use crate::rates::NodeTraffic;
@@ -228,7 +228,7 @@ impl Leaders {
         }
 
         let call = PartitionCall::EndTransaction { of: of.clone(), marker, visible_at };
-        let (receipt, _) = self.call_node(of, leader, Kind::Partition, &call).await?;
+        let (receipt, _) = self.call_node(of, leader, &call, &[]).await?.read()?;
         Ok(receipt)
     }
 
@@ -241,9 +241,9 @@ impl Leaders {
     ) -> Result<(T, Bytes), Error> {
         let leader = self.of(of)?;
         if self.is_me(leader.node) {
-            return read_reply(&self.own.answer(call, batches.concat().into()).await);
+            return Reply::of(&self.own.answer(call, batches.concat().into()).await)?.read();
         }
-        self.call_waiting(of, leader, Kind::Partition, &call, batches, call.wait()).await
+        self.call_node(of, leader, &call, batches).await?.read()
     }
 
     /// Calls another node, until it answers or leads the partition no more.
@@ -251,29 +251,43 @@ impl Leaders {
     /// # Errors
     /// [`Error::LeaderUnavailable`] if nothing was done, [`Error::WriteTimeout`] if the answer is lost, or the leader's
     /// error.
-    pub(crate) async fn call_node<T: DeserializeOwned>(
-        &self,
-        of: &PartitionRef,
+    pub(super) fn call_node<'a>(
+        &'a self,
+        of: &'a PartitionRef,
         leader: LeaderAndEpoch,
-        kind: Kind,
-        call: &(impl Serialize + Sync),
-    ) -> Result<(T, Bytes), Error> {
-        self.call_waiting(of, leader, kind, call, &[], WRITE_WAIT).await
+        call: &PartitionCall,
+        batches: &[Bytes],
+    ) -> BoxFuture<'a, Result<Reply, Error>> {
+        Box::pin(self.send(of, leader, Kind::Partition, self.encode(call, batches), call.wait()))
     }
 
-    /// As [`Leaders::call_node`], with batches, and for a leader that may take `wait`.
-    async fn call_waiting<T: DeserializeOwned>(
+    /// As [`Leaders::call_node`], for the coordinator of a partition.
+    pub(crate) fn call_coordinator<'a>(
+        &'a self,
+        of: &'a PartitionRef,
+        leader: LeaderAndEpoch,
+        kind: Kind,
+        call: &RawValue,
+    ) -> BoxFuture<'a, Result<Reply, Error>> {
+        let body = encode(&Envelope { version: self.metadata.borrow().version, call: (of, call) }, &[]);
+        Box::pin(self.send(of, leader, kind, body, WRITE_WAIT))
+    }
+
+    fn encode(&self, call: &PartitionCall, batches: &[Bytes]) -> Bytes {
+        encode(&Envelope { version: self.metadata.borrow().version, call }, batches)
+    }
+
+    /// Sends an encoded call to a leader that may take `wait`.
+    async fn send(
         &self,
         of: &PartitionRef,
         leader: LeaderAndEpoch,
         kind: Kind,
-        call: &(impl Serialize + Sync),
-        batches: &[Bytes],
+        body: Bytes,
         wait: Duration,
-    ) -> Result<(T, Bytes), Error> {
+    ) -> Result<Reply, Error> {
         let client = self.own.registry.links().client(leader.node).map_err(|_| Error::LeaderUnavailable)?;
         let mut metadata = self.metadata.clone();
-        let body = encode(&Envelope { version: metadata.borrow().version, call }, batches);
         let replaced = async {
             let _ = metadata.wait_for(|now| leader_in(&now.image, of).ok() != Some(leader)).await;
             let is_fenced = |now: &VersionedImage| {
@@ -285,7 +299,7 @@ impl Leaders {
         metrics::counter!("tidegate_forwarded_calls_total").increment(1);
         tokio::select! {
             answer = Box::pin(client.call(kind, body, wait + CALL_MARGIN)) => match answer {
-                Ok(answer) => read_reply(&answer),
+                Ok(answer) => Reply::of(&answer),
                 Err(error) => {
                     tracing::debug!(leader = %leader.node, %error, "a forwarded call has failed");
                     Err(if error.may_have_effect() { Error::WriteTimeout } else { Error::LeaderUnavailable })
@@ -301,9 +315,9 @@ impl Leaders {
         node: NodeId,
         call: &PartitionCall,
     ) -> Option<(T, Bytes)> {
-        let body = encode(&Envelope { version: self.metadata.borrow().version, call }, &[]);
         let client = self.own.registry.links().client(node).ok()?;
-        read_reply(&Box::pin(client.call(Kind::Partition, body, FOLLOWER_TIMEOUT)).await.ok()?).ok()
+        let answer = Box::pin(client.call(Kind::Partition, self.encode(call, &[]), FOLLOWER_TIMEOUT)).await.ok()?;
+        Reply::of(&answer).ok()?.read().ok()
     }
 
     /// Sets what [`Leaders::traffic_of`] returns for this node.
@@ -376,12 +390,4 @@ pub(super) fn state_in<'i>(image: &'i MetadataImage, of: &PartitionRef) -> Resul
 fn leader_in(image: &MetadataImage, of: &PartitionRef) -> Result<LeaderAndEpoch, Error> {
     let state = state_in(image, of)?;
     Ok(LeaderAndEpoch { node: state.leader.ok_or(Error::LeaderUnavailable)?, epoch: state.leader_epoch })
-}
-
-fn read_reply<T: DeserializeOwned>(reply: &Bytes) -> Result<(T, Bytes), Error> {
-    let (result, batches) = decode::<Result<T, RemoteError>>(reply).map_err(|error| {
-        tracing::warn!(error, "the answer of a leader cannot be read");
-        Error::WriteTimeout
-    })?;
-    Ok((result?, batches))
 }

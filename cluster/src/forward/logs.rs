@@ -7,21 +7,21 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
+use tidegate_model::error::Error;
+use tidegate_model::log_state::{Generation, LogState, LogStates, PartitionRef, Seen};
+use tidegate_model::metadata::image::MetadataImage;
+use tidegate_model::metadata::quorum::MetadataQuorum;
 use tidegate_types::{LeaderEpoch, NodeId, Offset, Timestamp, TopicPartition};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
+use super::answers::state_of;
 use super::answers::{search, tail};
 use super::leaders::{LeaderAndEpoch, Leaders, Retry, state_in};
-use super::log_state::{LogState, LogStates, Seen};
-use super::messages::{Generation, PartitionCall, PartitionRef, Search, markers_end};
+use super::messages::{PartitionCall, Search, markers_end};
 use super::remote_error::RemoteError;
 use super::routed_log::{RoutedLog, RoutedLogs};
-use crate::error::Error;
-use crate::metadata::image::MetadataImage;
-use crate::metadata::quorum::MetadataQuorum;
 use crate::partition::{Found, Partition, PartitionOffsets};
-use crate::peer::message::Kind;
 use crate::stored::{Batches, ReadRange};
 
 /// How long a read waits for the controller to confirm a leader.
@@ -140,14 +140,9 @@ impl Logs {
     ) -> BoxFuture<'_, Vec<(TopicPartition, Result<LogState, Error>)>> {
         Box::pin(async move {
             let call = PartitionCall::Describe { partitions: partitions.clone() };
-            let asked = self.leaders.call_node::<Vec<Result<LogState, RemoteError>>>(
-                &partitions[0],
-                leader,
-                Kind::Partition,
-                &call,
-            );
-            let mut states =
-                timeout(DESCRIBE_TIMEOUT, asked).await.into_iter().flatten().flat_map(|(states, _)| states);
+            let reply = timeout(DESCRIBE_TIMEOUT, self.leaders.call_node(&partitions[0], leader, &call, &[])).await;
+            let states = reply.ok().and_then(|reply| reply.ok()?.read::<Vec<Result<LogState, RemoteError>>>().ok());
+            let mut states = states.into_iter().flat_map(|(states, _)| states);
             partitions
                 .iter()
                 .map(|of| (of.name(), states.next().unwrap_or(Err(RemoteError::NotLeading)).map_err(Error::from)))
@@ -294,7 +289,7 @@ impl Log {
             Self::Local(partition) => match partition.offsets() {
                 // Most readers are in the present epoch, and a description looks at every segment.
                 offsets if epoch >= offsets.role.epoch() => next.min(offsets.log_end),
-                _ => LogState::of(partition).resume_at(next, epoch),
+                _ => state_of(partition).resume_at(next, epoch),
             },
             Self::Routed(log) => log.state().resume_at(next, epoch),
         }

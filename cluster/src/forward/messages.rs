@@ -6,18 +6,21 @@
 //!
 //! The JSON of a call is an [`Envelope`]. That of a response is `{"Ok": …}` or `{"Err": …}` with a [`RemoteError`].
 
+use std::fmt::Display;
 use std::time::Duration;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use tidegate_model::error::Error;
+use tidegate_model::log_state::{Generation, PartitionRef};
+use tidegate_model::marker::Marker;
 use tidegate_storage::Isolation;
-use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, TopicId, TopicName, TopicPartition};
+use tidegate_types::{Offset, PartitionIndex, ProducerEpoch};
 
 use super::remote_error::RemoteError;
-use crate::append::{Acks, BatchStamps, Marker};
-use crate::error::Error;
-use crate::metadata::image::Topic;
+use crate::append::{Acks, BatchStamps};
 use crate::peer::message::json;
 use crate::stored::ReadRange;
 
@@ -29,44 +32,6 @@ pub(super) const WRITE_WAIT: Duration = Duration::from_secs(30);
 pub(super) struct Envelope<C> {
     pub(super) version: u64,
     pub(super) call: C,
-}
-
-/// A partition. The id tells a topic from a later one with the same name.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(crate) struct PartitionRef {
-    pub(crate) topic: TopicName,
-    pub(crate) id: TopicId,
-    pub(crate) partition: PartitionIndex,
-}
-
-impl PartitionRef {
-    pub(crate) fn new(topic: &Topic, partition: PartitionIndex) -> Self {
-        Self { topic: topic.name.clone(), id: topic.id, partition }
-    }
-
-    pub(crate) fn name(&self) -> TopicPartition {
-        TopicPartition { topic: self.topic.clone(), partition: self.partition }
-    }
-}
-
-/// The leader epoch of a log, and how often a repair has shortened it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(from = "(LeaderEpoch, u32)", into = "(LeaderEpoch, u32)")]
-pub(crate) struct Generation {
-    pub(crate) epoch: LeaderEpoch,
-    pub(crate) repairs: u32,
-}
-
-impl From<(LeaderEpoch, u32)> for Generation {
-    fn from((epoch, repairs): (LeaderEpoch, u32)) -> Self {
-        Self { epoch, repairs }
-    }
-}
-
-impl From<Generation> for (LeaderEpoch, u32) {
-    fn from(generation: Generation) -> Self {
-        (generation.epoch, generation.repairs)
-    }
 }
 
 /// A call to the leader of partitions.
@@ -185,9 +150,47 @@ pub(super) fn encode(value: &impl Serialize, batches: &[Bytes]) -> Bytes {
 
 /// Returns the value and the batches, or what is wrong with the message.
 pub(super) fn decode<T: DeserializeOwned>(message: &Bytes) -> Result<(T, Bytes), String> {
+    let (text, batches) = split(message)?;
+    Ok((serde_json::from_slice(text).map_err(|error| error.to_string())?, batches))
+}
+
+/// The JSON of a message, and its batches.
+fn split(message: &Bytes) -> Result<(&[u8], Bytes), &'static str> {
     let (length, rest) = message.split_first_chunk().ok_or("the message is cut short")?;
     let text = rest.get(..u32::from_be_bytes(*length) as usize).ok_or("the message is cut short")?;
-    Ok((serde_json::from_slice(text).map_err(|error| error.to_string())?, message.slice(4 + text.len()..)))
+    Ok((text, message.slice(4 + text.len()..)))
+}
+
+/// A successful response. Its value is decoded in a second step, so that the decoder of errors is compiled only once.
+#[derive(Debug)]
+pub(crate) struct Reply {
+    json: Bytes,
+    batches: Bytes,
+}
+
+impl Reply {
+    /// # Errors
+    /// The error in the response; [`Error::WriteTimeout`] if the response cannot be read.
+    pub(super) fn of(message: &Bytes) -> Result<Self, Error> {
+        let (text, batches) = split(message).map_err(unreadable_reply)?;
+        let result: Result<&RawValue, RemoteError> = serde_json::from_slice(text).map_err(unreadable_reply)?;
+        Ok(Self { json: message.slice_ref(result?.get().as_bytes()), batches })
+    }
+
+    pub(crate) fn json(&self) -> &[u8] {
+        &self.json
+    }
+
+    /// The value and the batches.
+    pub(super) fn read<T: DeserializeOwned>(self) -> Result<(T, Bytes), Error> {
+        Ok((serde_json::from_slice(&self.json).map_err(unreadable_reply)?, self.batches))
+    }
+}
+
+/// The error for a response that cannot be read. The call may have had its effect.
+pub(crate) fn unreadable_reply(error: impl Display) -> Error {
+    tracing::warn!(%error, "the answer of a leader cannot be read");
+    Error::WriteTimeout
 }
 
 /// Encodes a response without batches.

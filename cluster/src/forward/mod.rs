@@ -8,22 +8,19 @@
 //! | [`messages`], [`remote_error`] | the calls and their errors on the wire |
 //! | [`answers`] | the leader's side |
 //! | [`leaders`] | finding the leader, calling it, and waiting for a new one |
-//! | [`log_state`] | the offsets of a log, as its leader has described them |
 //! | [`routed_log`], [`logs`] | reading a log wherever it is led |
 //! | [`appends`] | the queues of appends for other nodes |
 
 mod answers;
 mod appends;
 mod leaders;
-mod log_state;
 mod logs;
 mod messages;
 mod remote_error;
 mod routed_log;
 
 pub(crate) use self::appends::{AppendQueues, Slot};
-pub(crate) use self::leaders::{LeaderAndEpoch, Leaders, Retry};
-pub(crate) use self::log_state::{LogState, LogStates, Seen};
+pub(crate) use self::leaders::{Leaders, Retry};
 pub(crate) use self::logs::{LeaderWait, Log, Logs};
-pub(crate) use self::messages::{Generation, PartitionCall, PartitionRef, Search, reply};
+pub(crate) use self::messages::{PartitionCall, Search, reply, unreadable_reply};
 pub(crate) use self::routed_log::is_closed_log;

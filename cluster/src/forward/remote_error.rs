@@ -1,9 +1,8 @@
 //! An error on its way from the node that has made it to the node that answers the client.
 
 use serde::{Deserialize, Serialize};
+use tidegate_model::error::{CommitError, Error, MemberError, QueueError, RangeReason, TransactionError};
 use tidegate_types::{ErrorCode, Offset};
-
-use crate::error::{CommitError, Error, MemberError, QueueError, RangeReason, TransactionError};
 
 /// The errors whose fields a client sees, and all others by their code.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

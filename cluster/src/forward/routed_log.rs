@@ -10,14 +10,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use tidegate_model::error::Error;
+use tidegate_model::log_state::{Generation, LogState, PartitionRef};
+use tidegate_model::metadata::image::MetadataImage;
+use tidegate_model::tasks::spawn;
 use tidegate_types::{NodeId, Offset, Timestamp, TopicPartition};
 use tokio::sync::watch;
 
 use super::leaders::{Leaders, Retry, state_in};
-use super::log_state::LogState;
-use super::messages::{Generation, PartitionCall, PartitionRef, Search, markers_end};
-use crate::error::Error;
-use crate::metadata::image::MetadataImage;
+use super::messages::{PartitionCall, Search, markers_end};
 use crate::partition::{PartitionOffsets, RoleChange};
 use crate::stored::{Batches as _, ReadRange};
 
@@ -75,7 +76,7 @@ impl RoutedLogs {
         let generation = state.generation();
         let current = Mutex::new(Current { state: Arc::new(state.clone()), offsets_sender: Some(sender) });
         let log = Arc::new(RoutedLog { leaders: Arc::clone(leaders), of, id, generation, current, offsets });
-        tokio::spawn(Arc::clone(self).watch(Arc::clone(&log)));
+        spawn(Arc::clone(self).watch(Arc::clone(&log)));
         log
     }
 

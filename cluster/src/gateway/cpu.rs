@@ -2,10 +2,11 @@
 //! threads as the machine has cores.
 
 use bytes::Bytes;
+use tidegate_model::error::Error;
+use tidegate_model::tasks::run_blocking;
 use tidegate_types::{Codec, StoredBatches};
 
 use super::Gateway;
-use crate::error::Error;
 
 /// The largest work that runs on the calling thread, in bytes. More would delay other requests.
 const INLINE_BYTES: usize = 256 << 10;
@@ -51,7 +52,7 @@ impl Gateway {
             let _permit = permit;
             job()
         };
-        let done = tokio::task::spawn_blocking(job).await;
+        let done = run_blocking(job).await;
         done.map_err(|error| Error::Internal(format!("work on a thread of its own was cut off: {error}")))
     }
 }

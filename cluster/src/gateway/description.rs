@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use tidegate_model::metadata::image::{Node, NodeState, PartitionState, Topic, VersionedImage};
+use tidegate_model::security::principal::Principal;
 use tidegate_types::{NodeId, Offset, TopicName};
 
 use super::Gateway;
 use crate::faults::{Availability, Fault, FaultKind, Health};
-use crate::metadata::image::{Node, NodeState, PartitionState, Topic, VersionedImage};
-use crate::security::principal::Principal;
 
 /// A topic to be created.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -15,6 +15,11 @@ mod transactions;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_model::error::{Error, Violation};
+use tidegate_model::log_state::PartitionRef;
+use tidegate_model::metadata::image::{Topic, VersionedImage};
+use tidegate_model::security::principal::Principal;
+use tidegate_model::security::{AuditedRequest, Identity, Method, Operation, Resource};
 use tidegate_types::{NodeId, PartitionIndex, Timestamp, TopicName};
 
 pub use self::cluster::move_plan::{MoveGoal, ProposedMove};
@@ -64,13 +69,8 @@ pub use self::transactions::{BegunTransaction, CommittedTransaction, Transaction
 use crate::admission::Admission;
 use crate::broker::Broker;
 use crate::caller::Caller;
-use crate::error::{Error, Violation};
-use crate::forward::PartitionRef;
-use crate::metadata::image::{Topic, VersionedImage};
 use crate::partition::Partition;
 use crate::pools::Pool;
-use crate::security::principal::Principal;
-use crate::security::{AuditedRequest, Identity, Method, Operation, Resource};
 
 /// How long a request waits for the metadata that its client has seen on another node.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(2);

@@ -2,13 +2,12 @@
 
 use std::fmt;
 
+use tidegate_model::error::{Error, Violation};
+use tidegate_model::metadata::image::{ClusterSecret, MetadataImage};
+use tidegate_model::security::principal::Principal;
 use tidegate_types::producer_id::{FIRST_ASSIGNED_EPOCH, IDEMPOTENCY_KEY_IDS, epoch_in_batch};
 use tidegate_types::{PartitionIndex, ProducerStamp, TopicId};
 use twox_hash::XxHash3_64;
-
-use crate::error::{Error, Violation};
-use crate::metadata::image::{ClusterSecret, MetadataImage};
-use crate::security::principal::Principal;
 
 /// A keyed hash of a request's content (XXH3). It distinguishes a retry from another request with the same key.
 #[derive(Clone)]

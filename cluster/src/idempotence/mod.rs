@@ -15,6 +15,8 @@ mod memory_budget;
 mod producer_ids;
 mod reorder_buffer;
 
+use tidegate_model::error::Error;
+use tidegate_model::metadata::image::BoundEpochs;
 use tidegate_storage::DuplicateCheck;
 use tidegate_storage::producer_state::PlannedState;
 use tidegate_types::{Offset, ProducerId, ProducerStamp};
@@ -28,8 +30,6 @@ pub use self::producer_ids::ProducerIdentity;
 pub(crate) use self::producer_ids::{ProducerIds, check_assigned};
 pub(crate) use self::reorder_buffer::{ReorderBuffer, SequenceGap};
 use crate::append::{Append, Payload};
-use crate::error::Error;
-use crate::metadata::image::BoundEpochs;
 
 /// What the leader does with an append.
 #[derive(Debug)]

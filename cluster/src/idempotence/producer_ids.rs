@@ -4,14 +4,13 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use tidegate_model::error::{Error, Violation};
+use tidegate_model::metadata::command::{Command, CommandRejection, CommandResult};
+use tidegate_model::metadata::image::{ClusterSecret, MetadataImage};
+use tidegate_model::metadata::quorum::MetadataQuorum;
 use tidegate_types::producer_id::{CHECK_BITS, NAMED_IDS, epoch_in_batch, number_of};
 use tidegate_types::{ProducerStamp, limits};
 use tokio::sync::Mutex;
-
-use crate::error::{Error, Violation};
-use crate::metadata::command::{Command, CommandRejection, CommandResult};
-use crate::metadata::image::{ClusterSecret, MetadataImage};
-use crate::metadata::quorum::MetadataQuorum;
 
 /// The number of ids that a node claims at once.
 const BLOCK: u32 = 1_000;

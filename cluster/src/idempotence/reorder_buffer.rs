@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
+use tidegate_model::error::Error;
 use tidegate_types::ProducerStamp;
 use tidegate_types::producer_id::sequences_behind;
 use tokio::time::Instant;
 
 use crate::append::Append;
-use crate::error::Error;
 
 /// The longest time for which an append is held.
 const HOLD_TIME: Duration = Duration::from_secs(1);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_model::metadata::image::VersionedImage;
 use tidegate_storage::DiskPool;
 use tidegate_types::Clock;
 use tokio::sync::{Semaphore, watch};
@@ -12,7 +13,6 @@ use super::replication::in_sync::Proposals;
 use super::replication::link::Links;
 use crate::admission::Admission;
 use crate::idempotence::MemoryBudget;
-use crate::metadata::image::VersionedImage;
 
 /// What a partition uses of its node.
 #[derive(Debug, Clone)]

@@ -4,11 +4,11 @@
 //! (`partitions/mending.rs`).
 
 use bytes::Bytes;
+use tidegate_model::error::Error;
 use tidegate_types::Offset;
 
 use super::Partition;
 use crate::admission::Admission;
-use crate::error::Error;
 use crate::faults::FaultKind;
 use crate::stored::{Batches, ReadRange, find, read};
 

@@ -1,11 +1,11 @@
 //! Where a partition's log is: with its task, or with a disk thread for one job.
 
+use tidegate_model::error::Error;
 use tidegate_storage::{DiskPool, PartitionLog, WriteMode};
 use tokio::sync::oneshot;
 
 use super::mailbox::Reply;
 use super::write_batch::WriteBatch;
-use crate::error::Error;
 
 /// What a disk thread has done with the log.
 pub(super) enum Done {

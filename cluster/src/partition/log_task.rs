@@ -18,6 +18,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use futures_util::future::OptionFuture;
+use tidegate_model::error::Error;
+use tidegate_model::metadata::evidence::LogTip;
+use tidegate_model::metadata::image::NodeState;
 use tidegate_storage::{LogConfig, LogReader, PartitionLog};
 use tidegate_types::topic_config::Durability;
 use tidegate_types::{Moment, NodeId, Offset, TopicConfig, TopicId, TopicPartition};
@@ -34,11 +37,8 @@ use super::replication::hand_over::HandOver;
 use super::replication::high_watermark::PartitionOffsets;
 use super::replication::in_sync::Review;
 use super::role::Assignment;
-use crate::error::Error;
 use crate::faults::Reporter;
 use crate::idempotence::MemoryShare;
-use crate::metadata::evidence::LogTip;
-use crate::metadata::image::NodeState;
 
 pub(super) struct LogTask {
     id: TopicPartition,

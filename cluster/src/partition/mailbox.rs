@@ -1,5 +1,6 @@
 //! The messages to the task that owns a partition's log, and what becomes of them when the log is closed.
 
+use tidegate_model::error::Error;
 use tidegate_storage::{PartitionLog, WriteMode};
 use tidegate_types::{LeaderEpoch, Offset};
 use tokio::sync::{mpsc, oneshot};
@@ -7,7 +8,6 @@ use tokio::sync::{mpsc, oneshot};
 use super::directory_tasks::DirectoryTasks;
 use super::role::{Assignment, ReplicaProgress};
 use crate::append::Append;
-use crate::error::Error;
 
 /// A job that needs the log.
 pub(super) struct LogJob {

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use tidegate_model::error::Error;
+use tidegate_model::marker::{Marker, MarkerReceipt};
+use tidegate_model::passes::{KafkaProducer, TransactionPass};
 use tidegate_types::{LeaderEpoch, Offset, Outcome, ProducerEpoch};
 use tokio::time::{Instant, timeout_at};
 
 use super::mailbox::Message;
 use super::{Partition, Standstill};
-use crate::append::{Acks, Append, AppendReply, DuplicateStatus, Marker, MarkerReceipt, Payload};
-use crate::error::Error;
-use crate::passes::{KafkaProducer, TransactionPass};
+use crate::append::{Acks, Append, AppendReply, DuplicateStatus, Payload};
 
 /// How long commits wait for an older transaction. Most transactions end sooner.
 const OLDER_WAIT: Duration = Duration::from_millis(50);

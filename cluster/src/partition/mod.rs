@@ -43,6 +43,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use parking_lot::Mutex;
+use tidegate_model::error::Error;
+use tidegate_model::passes::{Passes, TransactionPass};
+use tidegate_model::tasks::spawn;
 use tidegate_storage::producer_state::SharedIdempotencyKeys;
 use tidegate_storage::{Compactor, LogReader, PartitionLog};
 use tidegate_types::{LeaderEpoch, Limits, Offset, TopicConfig, TopicPartition};
@@ -66,9 +69,7 @@ pub(crate) use self::role::{Assignment, OnlineNode};
 pub(crate) use self::sync_pacing::SyncPacing;
 use crate::admission::{Admission, Permit};
 use crate::append::{Acks, Append, AppendReceipt, AppendReply, BatchStamps, Payload, PendingAppend, Redirect};
-use crate::error::Error;
 use crate::faults::Reporter;
-use crate::passes::{Passes, TransactionPass};
 
 /// The handle of an open partition.
 #[derive(Debug)]
@@ -160,7 +161,7 @@ impl Partition {
             tasks.clone(),
         );
         let offsets = task.offsets();
-        tokio::spawn(task.run(inbox));
+        spawn(task.run(inbox));
         let partition = Arc::new(Self {
             id,
             mailbox,

@@ -3,10 +3,10 @@
 
 use std::collections::VecDeque;
 
+use tidegate_model::error::Error;
 use tidegate_types::Offset;
 
 use crate::append::{AppendReceipt, AppendReply};
-use crate::error::Error;
 
 /// Appends that wait for the high watermark.
 #[derive(Debug, Default)]

@@ -1,9 +1,9 @@
 //! The role of this node's copy of a partition.
 
+use tidegate_model::error::Error;
+use tidegate_model::metadata::image::Topic;
 use tidegate_types::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId};
 
-use crate::error::Error;
-use crate::metadata::image::Topic;
 use crate::peer::replication::LogEnds;
 
 /// The role that a partition has on this node from now on.
@@ -66,7 +66,7 @@ pub(crate) struct Assignment {
     pub(crate) partition_epoch: u32,
     /// Whether the high watermark stands still until the leader has confirmed its in-sync replicas.
     pub(crate) is_unconfirmed: bool,
-    /// As [`crate::metadata::evidence::Evidence::is_short`].
+    /// As [`tidegate_model::metadata::evidence::Evidence::is_short`].
     pub(crate) is_short: bool,
 }
 

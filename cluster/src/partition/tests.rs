@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
+use tidegate_model::metadata::image::VersionedImage;
 use tidegate_storage::io::{Failure, FaultPlan, Faulty, Operation};
 use tidegate_storage::{DiskPool, Store};
 use tidegate_types::producer_id::IDEMPOTENCY_KEY_IDS;
@@ -15,7 +16,6 @@ use uuid::Uuid;
 
 use super::*;
 use crate::idempotence::MemoryBudget;
-use crate::metadata::image::VersionedImage;
 
 struct Fixture {
     partition: Arc<Partition>,

@@ -6,12 +6,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_model::error::{Error, RangeReason, TransactionError};
+use tidegate_model::tasks::spawn;
 use tidegate_storage::{ExpiredSegments, PartitionLog, RemovedSegments, RetentionHold, RetentionPolicy};
 use tidegate_types::{Offset, TopicPartition};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::{Partition, PartitionOffsets};
-use crate::error::{Error, RangeReason, TransactionError};
 
 impl Partition {
     /// Removes the records before the offset `before`. Returns the new start of the log, which may be later. `turn` is
@@ -89,7 +90,7 @@ impl Partition {
     ) -> Result<T, Error> {
         let partition = Arc::clone(self);
         let (reply, result) = oneshot::channel();
-        self.tasks.tracker().spawn(async move {
+        let work = async move {
             let trimmed = partition.with_log(move |log| {
                 let was_writable = log.is_writable();
                 trim(log).map_err(
@@ -110,7 +111,8 @@ impl Partition {
                 }
                 Err(error) => _ = reply.send(Err(error)),
             }
-        });
+        };
+        spawn(self.tasks.tracker().track_future(work));
         result.await.unwrap_or(Err(Error::WriteTimeout))
     }
 }

@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Instant;
 
+use tidegate_model::error::Error;
 use tidegate_storage::{PartitionLog, WriteMode};
 use tidegate_types::topic_config::TimestampType;
 use tidegate_types::{BatchBuilder, LeaderEpoch, Offset, RecordBatch, SequencedBatch, Timestamp, TopicConfig, limits};
@@ -14,7 +15,6 @@ use tokio::sync::Notify;
 
 use super::counts::Counts;
 use crate::append::{Append, AppendReceipt, AppendReply, Payload};
-use crate::error::Error;
 
 /// The most bytes of one write, unless a single append is larger. That is enough for the disk's full speed, and does
 /// not delay later appends for long.

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use tidegate_model::error::{Error, Violation};
+use tidegate_model::metadata::image::MetadataImage;
+use tidegate_model::security::principal::Principal;
+use tidegate_model::share::share;
 use tidegate_types::NodeId;
 
 use super::registry::PartitionRegistry;
-use crate::error::{Error, Violation};
-use crate::metadata::image::MetadataImage;
-use crate::security::principal::Principal;
-use crate::share::share;
 
 /// The replicas on one node.
 #[derive(Debug, Default)]

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use tidegate_model::tasks::run_blocking;
 use tidegate_types::{Offset, TopicPartition};
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
@@ -61,7 +62,7 @@ impl PartitionRegistry {
             }
             Ok::<_, tidegate_storage::Error>(current)
         };
-        let written = tokio::task::spawn_blocking(write).await;
+        let written = run_blocking(write).await;
         written.unwrap_or_else(|_| Ok(SavedOffsets::default())).unwrap_or_else(|error| {
             tracing::warn!(%error, "how far the logs are was not noted");
             SavedOffsets::default()

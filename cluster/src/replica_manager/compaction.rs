@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use tidegate_model::metadata::image::Topic;
 use tidegate_storage::{CompactionPolicy, CompactionResult, CompactionRun, DirtyRatio, Removal};
 use tidegate_types::{Offset, PartitionIndex, TopicId};
 use uuid::Uuid;
 
 use super::registry::PartitionRegistry;
 use crate::faults::FaultKind;
-use crate::metadata::image::Topic;
 use crate::partition::{CompactionFailure, Partition};
 
 /// A log that may be compacted.

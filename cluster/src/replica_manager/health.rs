@@ -4,14 +4,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_model::metadata::command::PartitionId;
+use tidegate_model::metadata::image::{NodeState, PartitionState};
+use tidegate_model::tasks::run_blocking;
 use tidegate_storage::io::DiskSpace;
 use tidegate_types::LeaderEpoch;
 
 use super::lag::ReplicaLag;
 use super::registry::PartitionRegistry;
 use crate::faults::{Availability, Fault, FaultKind};
-use crate::metadata::command::PartitionId;
-use crate::metadata::image::{NodeState, PartitionState};
 use crate::partition::RoleChange;
 
 /// The interval at which the free disk space is measured and the metrics are set.
@@ -92,7 +93,7 @@ impl PartitionRegistry {
     pub(crate) async fn check_disk(&self) -> Option<DiskSpace> {
         let store = Arc::clone(&self.store);
         let directory = self.store.root().display().to_string();
-        let measured = tokio::task::spawn_blocking(move || store.check_room()).await;
+        let measured = run_blocking(move || store.check_room()).await;
         if let Ok(Ok(space)) = measured {
             *self.disk_space.lock() = Some(space);
             metrics::gauge!("tidegate_disk_free_bytes", "directory" => directory.clone()).set(space.free as f64);

@@ -4,12 +4,13 @@
 use std::sync::Arc;
 
 use futures_util::{StreamExt as _, stream};
+use tidegate_model::error::Error;
+use tidegate_model::tasks::run_blocking;
 use tidegate_storage::{JournalStatus, LogKey};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use super::registry::PartitionRegistry;
-use crate::error::Error;
 
 /// Logs that are settled at the same time while the journal takes no appends. Otherwise they are settled one by one,
 /// which delays the journal's own syncs least.
@@ -23,7 +24,7 @@ impl PartitionRegistry {
         loop {
             let store = Arc::clone(&self.store);
             let bytes = self.config.journal_bytes;
-            let maintain = tokio::task::spawn_blocking(move || store.maintain_journal(bytes));
+            let maintain = run_blocking(move || store.maintain_journal(bytes));
             let (maintained, settled) = tokio::join!(maintain, self.settle_due());
             if let Ok(Err(error)) = maintained {
                 tracing::warn!(%error, "the journal lacks a file or a checkpoint; partitions may have to sync their own files");

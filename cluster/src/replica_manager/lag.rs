@@ -4,10 +4,9 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use tidegate_model::metadata::command::PartitionId;
 use tidegate_types::Offset;
 use tokio::time::Instant;
-
-use crate::metadata::command::PartitionId;
 
 /// The partitions with a follower that is behind.
 #[derive(Debug, Default)]

@@ -11,15 +11,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use tidegate_model::error::Error;
+use tidegate_model::metadata::command::PartitionId;
+use tidegate_model::metadata::evidence::Doubt;
+use tidegate_model::metadata::image::PartitionState;
 use tidegate_types::{LeaderEpoch, NodeId, TopicPartition};
 use tokio::time::sleep;
 
 use super::registry::{PartitionRegistry, Slot};
-use crate::error::Error;
 use crate::faults::FaultKind;
-use crate::metadata::command::PartitionId;
-use crate::metadata::evidence::Doubt;
-use crate::metadata::image::PartitionState;
 use crate::partition::Partition;
 use crate::stored::blocking;
 

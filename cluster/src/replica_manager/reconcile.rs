@@ -8,16 +8,16 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
+use tidegate_model::error::Error;
+use tidegate_model::metadata::command::PartitionId;
+use tidegate_model::metadata::image::{Topic, VersionedImage};
+use tidegate_model::tasks::{Running, run_blocking, spawn};
 use tidegate_storage::{NewLog, PartitionLog, RecoveryReport, RetiredLog};
 use tidegate_types::{PartitionIndex, TopicPartition};
-use tokio::task::JoinHandle;
 
 use super::registry::{OpenTopic, OpenTopics, PartitionRegistry, Slot};
 use super::removal::remove_slowly;
-use crate::error::Error;
 use crate::faults::FaultKind;
-use crate::metadata::command::PartitionId;
-use crate::metadata::image::{Topic, VersionedImage};
 use crate::partition::{Assignment, Partition, RoleChange};
 use crate::stored::blocking;
 
@@ -93,7 +93,7 @@ impl PartitionRegistry {
             });
             join_all(Vec::from_iter(retirements)).await;
             let retired = self.retire_partitions(topic, &moved).await;
-            tokio::spawn(remove_slowly(retired, Arc::clone(&self.removing)));
+            spawn(remove_slowly(retired, Arc::clone(&self.removing)));
         }
         if known.is_some_and(|open| open.topic.config != topic.config) {
             for partition in slots.values().filter_map(Slot::partition) {
@@ -231,7 +231,7 @@ impl PartitionRegistry {
         topic: &Arc<Topic>,
         id: TopicPartition,
         role: RoleChange,
-    ) -> JoinHandle<Result<OpenLog, tidegate_storage::Error>> {
+    ) -> Running<Result<OpenLog, tidegate_storage::Error>> {
         let store = Arc::clone(&self.store);
         let topic = Arc::clone(topic);
         let clock = Arc::clone(&self.context.clock);
@@ -249,7 +249,7 @@ impl PartitionRegistry {
             }
             Ok((log, report))
         };
-        tokio::task::spawn_blocking(open)
+        run_blocking(open)
     }
 
     /// Repeatedly tries to open partitions that could not be opened: the cause may have passed, or an operator may have
@@ -349,7 +349,7 @@ impl PartitionRegistry {
             }
             store.forget(&ids)
         };
-        match tokio::task::spawn_blocking(forget).await {
+        match run_blocking(forget).await {
             Ok(forgotten) => Ok(forgotten?),
             Err(error) => Err(Error::Internal(error.to_string())),
         }

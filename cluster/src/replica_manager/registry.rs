@@ -11,6 +11,9 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
+use tidegate_model::error::Error;
+use tidegate_model::metadata::command::PartitionId;
+use tidegate_model::metadata::image::{Topic, VersionedImage};
 use tidegate_storage::io::DiskSpace;
 use tidegate_storage::{DiskPool, Store};
 use tidegate_types::{Clock, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId};
@@ -22,11 +25,8 @@ use super::removal::Deletions;
 use super::session::FetchSessions;
 use crate::admission::Admission;
 use crate::config::BrokerConfig;
-use crate::error::Error;
 use crate::faults::Faults;
 use crate::idempotence::MemoryBudget;
-use crate::metadata::command::PartitionId;
-use crate::metadata::image::{Topic, VersionedImage};
 use crate::partition::replication::link::Links;
 use crate::partition::{Counts, Partition, PartitionContext, Proposals, SyncPacing};
 use crate::peer::Transport;
@@ -105,7 +105,8 @@ pub(crate) struct PartitionRegistry {
     /// Partitions that the node's start has still to open.
     pub(super) unopened: AtomicUsize,
     /// The replicas of each node that this node is creating, and that the metadata may not list yet.
-    pub(super) planned: parking_lot::Mutex<BTreeMap<(NodeId, Option<crate::security::principal::Principal>), usize>>,
+    pub(super) planned:
+        parking_lot::Mutex<BTreeMap<(NodeId, Option<tidegate_model::security::principal::Principal>), usize>>,
     /// Trims, retention and compaction take turns: the checkpoints of all partitions are in shared files, and removing
     /// files loads the disk.
     pub(super) trims: Arc<Semaphore>,

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_model::tasks::spawn;
 use tidegate_storage::RetiredLog;
 use tidegate_types::TopicId;
 use tokio::sync::{Mutex, watch};
@@ -29,7 +30,7 @@ impl Deletions {
         let topics = self.topics.clone();
         let turn = Arc::clone(&self.turn);
         topics.send_if_modified(|topics| topics.insert(topic));
-        tokio::spawn(async move {
+        spawn(async move {
             let _turn = turn.lock().await;
             remove_now(logs).await;
             topics.send_if_modified(|topics| topics.remove(&topic));

@@ -1,10 +1,11 @@
 //! What this node tells the controller about its logs of partitions without a leader.
 
+use tidegate_model::metadata::command::LogReport;
+use tidegate_model::metadata::evidence::LogTip;
+use tidegate_model::metadata::image::MetadataImage;
+
 use super::registry::PartitionRegistry;
 use crate::faults::FaultKind;
-use crate::metadata::command::LogReport;
-use crate::metadata::evidence::LogTip;
-use crate::metadata::image::MetadataImage;
 use crate::partition::RoleChange;
 
 /// The most reports in one command.

@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use tidegate_model::metadata::command::PartitionId;
+use tidegate_model::tasks::spawn;
 use tidegate_types::NodeId;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::metadata::command::PartitionId;
 use crate::partition::{OnlineNode, Partition};
 use crate::peer::replication::{EXCHANGE_WAIT_MAX, ReplicaRequest, ReplicaResponse, SessionId};
 
@@ -90,7 +91,7 @@ impl FetchSession {
         if matches!(&open, std::collections::hash_map::Entry::Occupied(later) if later.get().call > call) {
             return;
         }
-        let task = tokio::spawn(async move {
+        let task = spawn(async move {
             let response = match partition {
                 Called::Open(partition) => {
                     partition.wait_for_follower(follower, request.leader_epoch, request.call).await

@@ -8,13 +8,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
+use tidegate_model::error::Error;
+use tidegate_model::metadata::image::{MetadataImage, Topic, VersionedImage};
+use tidegate_model::tasks::spawn;
 use tidegate_storage::{LogKey, PreviousShutdown};
 use tidegate_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 use super::registry::{PartitionRegistry, Slot};
-use crate::error::Error;
-use crate::metadata::image::{MetadataImage, Topic, VersionedImage};
 use crate::partition::Partition;
 
 /// The interval at which the metrics are set.
@@ -57,7 +58,7 @@ impl PartitionRegistry {
     {
         let stopped = self.stopped.clone();
         let run = task(Arc::clone(self));
-        self.background.spawn(async move { stopped.run_until_cancelled(run).await });
+        spawn(self.background.track_future(async move { _ = stopped.run_until_cancelled(run).await }));
     }
 
     /// Removes the partitions that were deleted, or moved to other nodes, while this node was down.

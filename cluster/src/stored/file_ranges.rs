@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use tidegate_model::tasks::run_blocking;
 use tidegate_storage::FileRange;
 
 /// Copying this many bytes takes about as long as sending one more range.
@@ -41,7 +42,7 @@ impl FileRanges {
     pub(crate) async fn load(&self) -> std::io::Result<()> {
         for range in self.pieces(u64::MAX) {
             if !range.is_cached()? {
-                tokio::task::spawn_blocking(move || range.load()).await??;
+                run_blocking(move || range.load()).await??;
             }
         }
         Ok(())

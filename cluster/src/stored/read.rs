@@ -1,12 +1,13 @@
 //! Reading stored batches from a log, into memory or as ranges of files.
 
 use bytes::Bytes;
+use tidegate_model::error::Error;
+use tidegate_model::tasks::run_blocking;
 use tidegate_storage::{Isolation, Located, LogReader, ReadMode, ReadResult};
 use tidegate_types::Offset;
 
 use super::file_ranges::FileRanges;
 use crate::admission::{Admission, Permit};
-use crate::error::Error;
 
 /// The batches with offsets in `[from, to)`: up to `max_bytes`, but at least one unless that is aborted.
 #[derive(Debug, Clone, Copy)]
@@ -193,7 +194,7 @@ async fn find_with<T: Batches>(
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, tidegate_storage::Error> + Send + 'static,
 ) -> Result<T, Error> {
-    match tokio::task::spawn_blocking(work).await {
+    match run_blocking(work).await {
         Ok(result) => Ok(result?),
         Err(error) => Err(Error::Internal(format!("a read was cancelled: {error}"))),
     }

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use tidegate_model::error::Error;
+use tidegate_model::metadata::image::VersionedImage;
 use tidegate_types::Clock;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::admission::Admission;
-use crate::error::Error;
 use crate::forward::{Leaders, Log, Logs};
-use crate::metadata::image::VersionedImage;
 use crate::standing::Standing;
 
 /// The parts of the node that reads use.

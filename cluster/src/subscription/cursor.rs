@@ -1,10 +1,10 @@
 //! The position of a subscription in one partition.
 
+use tidegate_model::error::Error;
 use tidegate_types::{BatchHeader, Offset};
 
 use super::fetched::{Fetched, ReadBound};
 use super::position::StartPosition;
-use crate::error::Error;
 use crate::forward::{Leaders, Log};
 use crate::partition::{Found, PartitionOffsets};
 use crate::stored::{Batches, ReadRange};

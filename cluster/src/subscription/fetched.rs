@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use tidegate_model::error::Error;
 use tidegate_storage::Isolation;
 use tidegate_types::{LeaderEpoch, Offset, TopicPartition};
 
-use crate::error::Error;
 use crate::forward::Log;
 use crate::partition::PartitionOffsets;
 

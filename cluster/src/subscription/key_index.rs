@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use tidegate_model::error::Error;
 use tidegate_types::{BatchError, Offset, StoredBatches};
 
 use super::log_handle::LogVersion;
 use crate::admission::{Admission, Permit};
-use crate::error::Error;
 
 /// The memory of one index.
 const INDEX_BYTES: usize = 64 << 20;

@@ -6,6 +6,11 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use tidegate_model::cursor::LogPosition;
+use tidegate_model::error::{Error, InvalidCursor};
+use tidegate_model::log_state::{Generation, Seen};
+use tidegate_model::metadata::history::TopicHistory;
+use tidegate_model::metadata::image::Topic;
 use tidegate_storage::Isolation;
 use tidegate_types::{Encoding, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 
@@ -13,11 +18,7 @@ use super::changes::PartitionChanges;
 use super::context::FetchContext;
 use super::fetched::ReadBound;
 use super::position::{OffsetReset, StartPosition, resolve};
-use crate::cursor::LogPosition;
-use crate::error::{Error, InvalidCursor};
-use crate::forward::{Generation, Log, Seen};
-use crate::metadata::history::TopicHistory;
-use crate::metadata::image::Topic;
+use crate::forward::Log;
 use crate::partition::Found;
 use crate::stored::ReadRange;
 

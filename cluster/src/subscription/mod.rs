@@ -20,6 +20,7 @@ use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hasher as _};
 use std::sync::Arc;
 
+use tidegate_model::error::Error;
 use tidegate_types::{Offset, TopicPartition};
 use tokio::time::{Instant, sleep_until};
 
@@ -33,7 +34,6 @@ pub use self::key_index::LatestOffsets;
 pub use self::log_handle::{LogChanges, LogHandle, LogVersion};
 pub use self::position::{OffsetAnswer, OffsetQuery, OffsetReset, StartPosition};
 pub(crate) use self::position::{answer, resolve};
-use crate::error::Error;
 use crate::fetch_wait::FetchWait;
 use crate::forward::Log;
 use crate::stored::{Batches, FileRanges};

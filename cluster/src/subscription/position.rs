@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use tidegate_model::error::{Error, RangeReason};
+use tidegate_model::log_state::Seen;
 use tidegate_types::{LeaderEpoch, Offset, Timestamp};
 
 use super::fetched::ReadBound;
-use crate::error::{Error, RangeReason};
-use crate::forward::{Log, Search, Seen};
+use crate::forward::{Log, Search};
 use crate::partition::PartitionOffsets;
 
 /// Where reading starts.

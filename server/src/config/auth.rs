@@ -4,7 +4,7 @@ use std::path::Path;
 
 use tidegate_api::{AuthConfig, TrustedProxies};
 use tidegate_cluster::Principal;
-use tidegate_cluster::security::TokenSecret;
+use tidegate_model::security::TokenSecret;
 use tidegate_storage::io::read_config_file;
 
 use super::peers::PeerConfig;

@@ -8,8 +8,8 @@ use std::collections::HashSet;
 use std::fmt::{Display, Write as _};
 
 use metrics_exporter_prometheus::PrometheusHandle;
-use tidegate_cluster::queues::End;
 use tidegate_cluster::{Gateway, GroupLag, GroupStats, QueueFigures, QueueOverview, TopicStats};
+use tidegate_model::queues::End;
 use tidegate_types::metric;
 
 use super::process;

@@ -153,7 +153,7 @@ enum Sync {
 fn options() -> Options {
     let mut options = Options::default();
     options.create_if_missing(true);
-    options.set_compression_type(DBCompressionType::Lz4);
+    options.set_compression_type(DBCompressionType::None);
     options.set_paranoid_checks(true);
     options.set_track_and_verify_wals_in_manifest(true);
     // RocksDB's defaults need hundreds of MiB, which is too much for an idle node.

@@ -28,7 +28,7 @@ LAYERS = {
     "connection and middleware": r"^<?(tidegate_api::(connection|middleware|serve)|tidegate_listener|metrics|uuid)",
     "handler": r"^<?tidegate_api",
     "the partition's task": r"^<?tidegate_cluster::partition",
-    "gateway and encoding": r"^<?(tidegate_cluster|tidegate_types|crc32c)",
+    "gateway and encoding": r"^<?(tidegate_cluster|tidegate_model|tidegate_types|crc32c)",
     "log and journal": r"^<?tidegate_storage",
     "other": r"",
 }

@@ -14,12 +14,14 @@
 //! | [`remembering`] | many keys and producers |
 //! | [`machine`], [`report`] | what the figures stand beside, and how they are told |
 //! | [`groups`], [`live`] | `make bench WHAT=groups` and `make bench WHAT=live` |
+//! | [`controller`] | `make bench WHAT=controller` |
 //! | [`queues`] | the workers of `make bench WHAT=queues` |
 
 #![expect(clippy::print_stdout, reason = "it prints figures")]
 
 mod bare;
 mod contender;
+mod controller;
 mod disk;
 mod groups;
 mod live;
@@ -50,7 +52,7 @@ use report::Report;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const USAGE: &str = "bench [--seconds N] [--rounds N] [--only WORKLOAD]… [--json FILE] [--write DOCUMENT] | groups [IDLE] | live [PART]…";
+const USAGE: &str = "bench [--seconds N] [--rounds N] [--only WORKLOAD]… [--json FILE] [--write DOCUMENT] | controller | groups [IDLE] | live [PART]…";
 
 #[derive(Debug)]
 struct Arguments {
@@ -95,6 +97,7 @@ fn main() -> ExitCode {
     let mut arguments = std::env::args().skip(1).peekable();
     let outcome = match arguments.peek().map(String::as_str) {
         Some("bare") => bare::serve(),
+        Some("controller") => controller::run(),
         Some("groups") => groups::run(arguments.nth(1)),
         Some("live") => live::run(arguments.skip(1).collect()),
         Some("queue-round") => queues::run(&Vec::from_iter(arguments.skip(1))),

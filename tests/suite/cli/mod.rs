@@ -2,7 +2,6 @@
 
 mod bench;
 mod completion;
-mod coverage;
 mod endings;
 mod filters;
 mod others;

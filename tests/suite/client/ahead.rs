@@ -4,11 +4,10 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use tidegate_client::{Client, GroupConsumer, GroupPoll, NewRecord, NewTopic, ProduceOptions, batch};
-use tidegate_storage::io::Faulty;
-use tidegate_tests::cluster::TestNode;
 use tidegate_tests::http::Request;
+use tidegate_tests::process::TempNode;
 use tidegate_tests::proxy::Proxy;
-use tidegate_types::{Codec, Limits};
+use tidegate_types::Codec;
 
 const LONG: Duration = Duration::from_secs(20);
 /// The limit of a poll.
@@ -16,7 +15,7 @@ const POLL: u64 = 600;
 
 /// A node with the topic `t`. Only the member that fetches ahead uses the proxy.
 struct Scene {
-    node: TestNode,
+    node: TempNode,
     client: Client,
     proxy: Proxy,
     member: GroupConsumer,
@@ -24,7 +23,7 @@ struct Scene {
 
 impl Scene {
     async fn new(partitions: u32) -> Self {
-        let node = TestNode::start(Faulty::new(), Limits::default()).await.unwrap();
+        let node = TempNode::start().unwrap();
         let client = node.client().unwrap();
         client.create_topic("t", &NewTopic { partitions: Some(partitions), ..NewTopic::default() }).await.unwrap();
         let proxy = Proxy::start(node.address(), 1).await.unwrap();
@@ -79,7 +78,6 @@ async fn only_the_next_poll_commits() {
     assert_eq!(scene.poll().await, POLL..POLL + 10, "these were fetched before the last five existed");
     assert_eq!(scene.lag().await, 15);
     assert_eq!(scene.poll().await, POLL + 10..POLL + 15);
-    scene.node.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -88,7 +86,6 @@ async fn a_seek_drops_the_records_ahead() {
     scene.member.seek("t", 0, POLL + 7).unwrap();
 
     assert_eq!(scene.poll().await, POLL + 7..POLL + 10);
-    scene.node.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -100,7 +97,6 @@ async fn a_removed_member_drops_the_records_ahead() {
     let polled = scene.member.poll(LONG).await.unwrap();
     assert!(polled.is_lost);
     assert_eq!(polled.records[0].record.offset, 0);
-    scene.node.stop().await.unwrap();
 }
 
 /// The program may still commit in a removed partition until its next poll.
@@ -118,5 +114,4 @@ async fn no_partition_is_given_up_before_the_next_poll() {
     assert_eq!(other.poll(Duration::from_secs(1)).await.unwrap(), GroupPoll::default());
     scene.member.poll(Duration::ZERO).await.unwrap();
     assert_eq!(other.poll(LONG).await.unwrap().added, polled.removed);
-    scene.node.stop().await.unwrap();
 }

@@ -13,12 +13,10 @@ use tidegate_client::{
     Client, Error, GroupConsumer, GroupConsumerBuilder, GroupOffset, GroupPoll, GroupRecords, GroupTopicPartition,
     NewRecord, NewTopic, ProduceOptions, RebalanceListener,
 };
-use tidegate_storage::io::Faulty;
-use tidegate_tests::cluster::TestNode;
 use tidegate_tests::http::Request;
 use tidegate_tests::process::Process;
+use tidegate_tests::process::TempNode;
 use tidegate_tests::proxy::{Faults, Proxy};
-use tidegate_types::Limits;
 use tokio::sync::watch;
 
 use crate::cli::records::{Site, end};
@@ -331,8 +329,8 @@ async fn listeners_run_between_the_records() {
 const SESSION: Duration = Duration::from_secs(1);
 
 /// A node whose topic has the numbers below `count` in one partition.
-async fn filled(count: u32) -> (TestNode, Client) {
-    let node = TestNode::start(Faulty::new(), Limits::default()).await.unwrap();
+async fn filled(count: u32) -> (TempNode, Client) {
+    let node = TempNode::start().unwrap();
     let client = node.client().unwrap();
     topic(&client, 1).await;
     produce(&client, 1, 0, count).await;
@@ -350,19 +348,18 @@ async fn next_offset(records: &mut GroupRecords) -> u64 {
 /// A member that dies with a batch loses its partitions after its session timeout, and not after five minutes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dead_member_has_only_its_session() {
-    let (node, client) = filled(3).await;
+    let (_node, client) = filled(3).await;
     let mut dead = brief(&client).build();
     assert_eq!(read(&mut dead, 3).await.len(), 3);
     drop(dead);
 
     assert_eq!(next_offset(&mut client.consume("t", "g")).await, 0);
-    node.stop().await.unwrap();
 }
 
 /// Heartbeats keep a member through several session timeouts, and give up no partition before the next poll.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn heartbeats_keep_the_partitions() {
-    let node = TestNode::start(Faulty::new(), Limits::default()).await.unwrap();
+    let node = TempNode::start().unwrap();
     let client = node.client().unwrap();
     topic(&client, 2).await;
     let mut slow = brief(&client).build();
@@ -375,13 +372,12 @@ async fn heartbeats_keep_the_partitions() {
 
     assert!(!slow.poll(Duration::ZERO).await.unwrap().is_lost);
     assert_eq!(other.poll(LONG).await.unwrap().added, removed);
-    node.stop().await.unwrap();
 }
 
 /// A stuck program loses its partitions. When it goes on, it neither gets nor commits the rest of its batch.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stuck_member_loses_its_batch() {
-    let (node, client) = filled(5).await;
+    let (_node, client) = filled(5).await;
     let mut stuck = brief(&client).max_poll_interval(SESSION).build_records();
     assert_eq!(next_offset(&mut stuck).await, 0);
 
@@ -394,5 +390,4 @@ async fn a_stuck_member_loses_its_batch() {
     assert_eq!(next_offset(&mut stuck).await, 3);
     stuck.leave().await.unwrap();
     assert_eq!(client.describe_group("g").await.unwrap().lag_records, 1);
-    node.stop().await.unwrap();
 }

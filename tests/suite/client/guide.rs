@@ -10,10 +10,9 @@ use tidegate_client::{
     Client, ConsumerConfig, Error, Fetch, NewRecord, NewTopic, OAuthClient, ProduceOptions, ProducerConfig,
     RequestHeaders, Step, Token, TokenSource, TransactionOptions, Until,
 };
-use tidegate_storage::io::Faulty;
-use tidegate_tests::cluster::TestNode;
 use tidegate_tests::oracle::root;
-use tidegate_types::{Limits, SideEffects};
+use tidegate_tests::process::TempNode;
+use tidegate_types::SideEffects;
 
 type Outcome = Result<(), Box<dyn std::error::Error>>;
 
@@ -188,7 +187,7 @@ async fn transactions(client: &Client) -> Outcome {
 /// The code on the page works against a node.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_code_works() {
-    let node = TestNode::start(Faulty::new(), Limits::default()).await.unwrap();
+    let node = TempNode::start().unwrap();
     let client = node.client().unwrap();
     write_and_read(&client).await.unwrap();
     one_call_at_a_time(&client).await.unwrap();
@@ -199,7 +198,6 @@ async fn the_code_works() {
     assert_eq!(shared_work(&client).await.unwrap(), 1 + 1 + 1_000 + 100);
     transactions(&client).await.unwrap();
     queue_work(&client).await.unwrap();
-    node.stop().await.unwrap();
 }
 
 fn page() -> String {

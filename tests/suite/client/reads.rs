@@ -7,12 +7,11 @@ use tidegate_client::serializer::{Json, Text, TypedConsumer, TypedProducer};
 use tidegate_client::{
     Client, Consumer, NewRecord, NewTopic, OffsetReset, ProduceOptions, StartPosition, TopicChange, Until,
 };
-use tidegate_storage::io::Faulty;
-use tidegate_tests::cluster::TestNode;
-use tidegate_types::{ErrorCode, Limits};
+use tidegate_tests::process::TempNode;
+use tidegate_types::ErrorCode;
 
-async fn node_with(topic: &str, partitions: u32) -> (TestNode, Client) {
-    let node = TestNode::start(Faulty::new(), Limits::default()).await.unwrap();
+async fn node_with(topic: &str, partitions: u32) -> (TempNode, Client) {
+    let node = TempNode::start().unwrap();
     let client = node.client().unwrap();
     client.create_topic(topic, &NewTopic { partitions: Some(partitions), ..NewTopic::default() }).await.unwrap();
     (node, client)
@@ -41,7 +40,7 @@ async fn rest(consumer: &mut Consumer) -> Vec<(u32, u64, String)> {
 /// Reading begins and ends exactly at the given positions, also within a batch.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn start_and_end_positions() {
-    let (node, client) = node_with("t", 1).await;
+    let (_node, client) = node_with("t", 1).await;
     produce(&client, 0, 0, 20).await;
     for (from, until, wanted) in [
         (StartPosition::Earliest, Until::Latest, 0..20),
@@ -61,14 +60,13 @@ async fn start_and_end_positions() {
         assert_eq!(offsets, wanted.clone().collect::<Vec<_>>(), "{from:?} {until:?}");
         assert_eq!(consumer.position("t", 0), Some(wanted.end), "{from:?} {until:?}");
     }
-    node.stop().await.unwrap();
 }
 
 /// Records that are written after the start of a consumer are read, also if it began at the end. New partitions are
 /// read from their beginning.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_records_and_partitions_are_read() {
-    let (node, client) = node_with("t", 2).await;
+    let (_node, client) = node_with("t", 2).await;
     produce(&client, 0, 0, 5).await;
     let mut consumer = client
         .consumer()
@@ -86,14 +84,13 @@ async fn new_records_and_partitions_are_read() {
     let batch = consumer.next().await.unwrap().unwrap();
     assert_eq!((batch.partition, batch.len()), (2, 1));
     assert_eq!(consumer.partitions().count(), 3);
-    node.stop().await.unwrap();
 }
 
 /// A seek works forwards and backwards, also out of prefetched records. A paused partition returns nothing and loses
 /// nothing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn seek_and_pause() {
-    let (node, client) = node_with("t", 2).await;
+    let (_node, client) = node_with("t", 2).await;
     produce(&client, 0, 0, 30).await;
     produce(&client, 1, 0, 6).await;
     let mut consumer = client.consumer().topic("t").until(Until::Latest).build().await.unwrap();
@@ -120,14 +117,13 @@ async fn seek_and_pause() {
         5,
         "a partition at its end goes on after a seek"
     );
-    node.stop().await.unwrap();
 }
 
 /// An offset out of range is an error once, or a reset, as configured. A missing partition or topic is an error at
 /// once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn offsets_out_of_range() {
-    let (node, client) = node_with("t", 1).await;
+    let (_node, client) = node_with("t", 1).await;
     produce(&client, 0, 0, 6).await;
     let mut strict = client
         .consumer()
@@ -163,14 +159,13 @@ async fn offsets_out_of_range() {
     assert!(client.consumer().build().await.is_err());
     let error = client.consumer().topic("none").build().await.unwrap_err();
     assert_eq!(error.problem().and_then(|p| p.known_code()), Some(ErrorCode::TopicNotFound));
-    node.stop().await.unwrap();
 }
 
 /// An idle consumer prefetches no more than its limit. A batch above the limit is still delivered.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn prefetch_is_bounded() {
     const PREFETCH: usize = 200_000;
-    let (node, client) = node_with("t", 2).await;
+    let (_node, client) = node_with("t", 2).await;
     for n in 0..200 {
         let records = [NewRecord::bytes(vec![1; 10_000])];
         client.produce_to("t", n % 2, &records, &ProduceOptions::default()).await.unwrap();
@@ -200,14 +195,13 @@ async fn prefetch_is_bounded() {
         .await
         .unwrap();
     assert_eq!(consumer.next().await.unwrap().unwrap().iter().next().unwrap().value.unwrap().len(), 500_000);
-    node.stop().await.unwrap();
 }
 
 /// Typed keys and values are read as they were written. An unreadable one is an error with its offset, and a seek can
 /// skip it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn typed_values() {
-    let (node, client) = node_with("t", 1).await;
+    let (_node, client) = node_with("t", 1).await;
     let producer = TypedProducer::new(client.producer().build().unwrap(), Text, Json);
     for n in 0..3_u64 {
         producer.send("t", Some(&format!("k{n}")), &(n, "x")).await.unwrap().await.unwrap();
@@ -231,14 +225,13 @@ async fn typed_values() {
     }
     let key = |n: u64| (n, format!("k{n}"), n);
     assert_eq!(found, [key(0), key(1), key(2), (4, "last".to_owned(), 9)]);
-    node.stop().await.unwrap();
 }
 
 /// A snapshot returns the existing records, partition after partition and each between its own positions, and ends
 /// without waiting.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn snapshots_come_in_order() {
-    let (node, client) = node_with("t", 9).await;
+    let (_node, client) = node_with("t", 9).await;
     for partition in [0, 1, 3, 5, 6, 7, 8] {
         produce(&client, partition, 0, 20).await;
     }
@@ -269,20 +262,18 @@ async fn snapshots_come_in_order() {
     assert_eq!(gone.next().await.unwrap_err().partition, 2);
     assert_eq!(gone.next().await.unwrap().map(|batch| batch.partition), Some(3));
     assert!(gone.next().await.unwrap().is_none());
-    node.stop().await.unwrap();
 }
 
 /// A finished partition returns no more records, and the others are read to their end.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_finished_partition_ends() {
-    let (node, client) = node_with("t", 2).await;
+    let (_node, client) = node_with("t", 2).await;
     produce(&client, 0, 0, 9).await;
     let mut consumer = client.consumer().topic("t").build().await.unwrap();
     assert_eq!(consumer.next().await.unwrap().unwrap().partition, 0);
     consumer.finish("t", 0).unwrap();
     consumer.finish("t", 1).unwrap();
     assert!(consumer.next().await.unwrap().is_none());
-    node.stop().await.unwrap();
 }
 
 /// Hundreds of partitions without new records cause no repeated requests, and a new record in any of them is delivered
@@ -290,7 +281,7 @@ async fn a_finished_partition_ends() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiting_partitions_cause_no_requests() {
     const PARTITIONS: u32 = 300;
-    let (node, client) = node_with("t", PARTITIONS).await;
+    let (_node, client) = node_with("t", PARTITIONS).await;
     let mut consumer = client.consumer().topic("t").from(StartPosition::Latest).build().await.unwrap();
     let before = consumer.metrics().requests;
     for partition in (0..PARTITIONS).step_by(60) {
@@ -300,5 +291,4 @@ async fn waiting_partitions_cause_no_requests() {
     // One fetch returns the record, and another one may find that nothing follows.
     let asked = consumer.metrics().requests - before;
     assert!(asked <= 2 * 5, "{asked} requests for 5 records");
-    node.stop().await.unwrap();
 }

@@ -5,16 +5,14 @@ use std::time::Duration;
 use tidegate_client::{
     Client, Error, Fetch, GroupPoll, NewRecord, NewTopic, ProduceOptions, Record, Step, TransactionOptions, Worker,
 };
-use tidegate_storage::io::Faulty;
-use tidegate_tests::cluster::TestNode;
+use tidegate_tests::process::TempNode;
 use tidegate_tests::proxy::{Faults, Proxy};
-use tidegate_types::Limits;
 
 const UNNAMED: TransactionOptions = TransactionOptions { timeout: None, name: None };
 
 /// Starts a node with the topics `in`, which has two partitions, and `out`.
-async fn start() -> TestNode {
-    let node = TestNode::start(Faulty::new(), Limits::default()).await.unwrap();
+async fn start() -> TempNode {
+    let node = TempNode::start().unwrap();
     for (topic, partitions) in [("in", 2), ("out", 1)] {
         let settings = NewTopic { partitions: Some(partitions), ..NewTopic::default() };
         node.client().unwrap().create_topic(topic, &settings).await.unwrap();
@@ -60,7 +58,6 @@ async fn a_bad_network_doubles_nothing() {
     }
 
     assert_eq!(output(&node.client().unwrap()).await, Vec::from_iter(0..60));
-    node.stop().await.unwrap();
 }
 
 /// Keys, conditions, timeouts and names reach the node. A refused step leaves its transaction open.
@@ -96,7 +93,6 @@ async fn keys_conditions_and_names() {
     assert_eq!(code(long.abort().await), "transaction-committed");
 
     assert_eq!(output(&client).await, [0, 1, 2]);
-    node.stop().await.unwrap();
 }
 
 /// A worker that replaces the one with the same name.
@@ -153,5 +149,4 @@ async fn workers_write_each_result_once() {
     let mut written = output(&client).await;
     written.sort_unstable();
     assert_eq!(written, Vec::from_iter(0..24));
-    node.stop().await.unwrap();
 }

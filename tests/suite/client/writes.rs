@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use tidegate_client::partitioner::{PartitionChoice, RoundRobin};
 use tidegate_client::{Acks, Client, Fetch, NewRecord, NewTopic, ProducerError, RecordPosition, Until};
-use tidegate_storage::io::Faulty;
-use tidegate_tests::cluster::TestNode;
-use tidegate_types::{Codec, ErrorCode, Limits, partitioner};
+use tidegate_tests::process::TempNode;
+use tidegate_types::{Codec, ErrorCode, partitioner};
 
-async fn node_with(partitions: u32, config: &[(&str, &str)]) -> (TestNode, Client) {
-    let node = TestNode::start(Faulty::new(), Limits::default()).await.unwrap();
+async fn node_with(partitions: u32, config: &[(&str, &str)]) -> (TempNode, Client) {
+    let node = TempNode::start().unwrap();
     let client = node.client().unwrap();
     let config = config.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
     client.create_topic("t", &NewTopic { partitions: Some(partitions), config, ..NewTopic::default() }).await.unwrap();
@@ -32,7 +31,7 @@ async fn texts(client: &Client) -> BTreeMap<u32, Vec<String>> {
 /// contains the partition.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn records_go_to_their_partition() {
-    let (node, client) = node_with(4, &[]).await;
+    let (_node, client) = node_with(4, &[]).await;
     let producer = client.producer().build().unwrap();
     let mut deliveries = Vec::new();
     for n in 0..200 {
@@ -65,7 +64,6 @@ async fn records_go_to_their_partition() {
     }
     assert_eq!(last.send("t", NewRecord::text("l").key("k")).await.unwrap().await.unwrap().partition, 3);
     assert!(matches!(wrong.send("t", NewRecord::text("w")).await, Err(ProducerError::Input(_))));
-    node.stop().await.unwrap();
 }
 
 /// Records are sent in batches. Those without a key fill one partition at a time and reach all in the end. Every codec
@@ -73,7 +71,7 @@ async fn records_go_to_their_partition() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn records_are_sent_in_batches() {
     const COUNT: usize = 20_000;
-    let (node, client) = node_with(3, &[]).await;
+    let (_node, client) = node_with(3, &[]).await;
     for codec in Codec::ALL {
         let producer = client.producer().codec(codec).batch_bytes(8 << 10).build().unwrap();
         for n in 0..COUNT {
@@ -97,14 +95,13 @@ async fn records_are_sent_in_batches() {
         Codec::ALL.iter().flat_map(|codec| (0..COUNT).map(move |n| format!("{} {n}", codec.name()))).collect();
     wanted.sort_unstable();
     assert!(all == wanted);
-    node.stop().await.unwrap();
 }
 
 /// A record that is too large is refused before it is queued. A batch that has become too large is split. A record that
 /// breaks a rule does not affect the others.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn records_fail_alone() {
-    let (node, client) = node_with(1, &[("max.message.bytes", "20000")]).await;
+    let (_node, client) = node_with(1, &[("max.message.bytes", "20000")]).await;
     let producer = client.producer().linger(Duration::from_millis(100)).max_in_flight(1).build().unwrap();
     drop(producer.send("t", NewRecord::text("first")).await.unwrap());
     let error = producer.send("t", NewRecord::text("x".repeat(20_000))).await.unwrap_err();
@@ -138,13 +135,12 @@ async fn records_fail_alone() {
     let error = future.await.unwrap_err();
     let code = error.cause().and_then(|error| error.problem()).and_then(|problem| problem.known_code());
     assert_eq!(code, Some(ErrorCode::RecordRejected), "{error}");
-    node.stop().await.unwrap();
 }
 
 /// The configured `acks` is used. A missing or deleted topic is reported as such.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acks_and_missing_topics() {
-    let (node, client) = node_with(1, &[]).await;
+    let (_node, client) = node_with(1, &[]).await;
     let none = client.producer().acks(Acks::None).build().unwrap();
     assert_eq!(none.send("t", NewRecord::text("0")).await.unwrap().await.unwrap().offset, RecordPosition::NO_OFFSET);
     let leader = client.producer().acks(Acks::Leader).build().unwrap();
@@ -159,26 +155,24 @@ async fn acks_and_missing_topics() {
         matches!(leader.send("t", NewRecord::text("x")).await, Err(ProducerError::Unroutable { .. })),
         "and is known from then on"
     );
-    node.stop().await.unwrap();
 }
 
 /// Dropping a producer does not block, and its accepted records are still sent.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dropping_sends_accepted_records() {
-    let (node, client) = node_with(1, &[]).await;
+    let (_node, client) = node_with(1, &[]).await;
     let producer = client.producer().linger(Duration::from_secs(60)).build().unwrap();
     let delivery = producer.send("t", NewRecord::text("a")).await.unwrap();
     drop(producer);
     assert_eq!(delivery.await.unwrap().offset, 0);
     assert_eq!(client.fetch("t", 0, &Fetch::from_offset(0)).await.unwrap().records.len(), 1);
-    node.stop().await.unwrap();
 }
 
 /// If the runtime ends, waiting calls of a producer end as well.
 #[test]
 fn a_runtime_that_ends() {
     let other = tokio::runtime::Runtime::new().unwrap();
-    let (node, client) = other.block_on(node_with(1, &[]));
+    let (_node, client) = other.block_on(node_with(1, &[]));
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let (producer, delivery) = runtime.block_on(async {
         let producer = client.producer().linger(Duration::from_secs(60)).build().unwrap();
@@ -188,7 +182,6 @@ fn a_runtime_that_ends() {
     runtime.shutdown_timeout(Duration::from_secs(5));
     assert!(matches!(other.block_on(delivery), Err(ProducerError::Closed { .. })));
     assert!(matches!(other.block_on(producer.send("t", NewRecord::text("b"))), Err(ProducerError::Closed { .. })));
-    other.block_on(node.stop()).unwrap();
 }
 
 /// Infinite timeouts are allowed and never expire.
@@ -233,5 +226,4 @@ async fn infinite_timeouts() {
         .unwrap();
     assert_eq!(consumer.next().await.unwrap().unwrap().iter().next().unwrap().offset.get(), 0);
     assert_eq!(texts(&client).await[&0].len(), 6);
-    node.stop().await.unwrap();
 }

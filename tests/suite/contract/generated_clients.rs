@@ -6,7 +6,7 @@ use std::process::Command;
 
 use tidegate_tests::http::Request;
 use tidegate_tests::later::Later;
-use tidegate_tests::oracle::root;
+use tidegate_tests::oracle::{program, root};
 use tidegate_tests::process::Process;
 use tidegate_tests::skip::script_output;
 
@@ -45,6 +45,7 @@ fn typescript() {
 #[test]
 #[ignore = "make test-long"]
 fn python() {
+    program("mypy").unwrap();
     try_client("python");
 }
 

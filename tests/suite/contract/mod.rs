@@ -112,6 +112,7 @@ fn the_problem_schema_is_complete() {
     let named = contract["components"]["schemas"]["Problem"]["properties"].as_object().unwrap();
     let mut fields = BTreeSet::new();
     written_fields(&root().join("api/src"), &mut fields);
+    written_fields(&root().join("api/admin/src"), &mut fields);
     assert!(fields.contains("earliest_offset") && fields.contains("did_you_mean"), "{fields:?}");
     let unnamed: Vec<_> = fields.iter().filter(|field| !named.contains_key(*field)).collect();
     assert!(unnamed.is_empty(), "api/src/schemas/problem.rs does not name {unnamed:?}");

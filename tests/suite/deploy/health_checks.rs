@@ -1,7 +1,7 @@
 //! Health checks of load balancers and probes, as they send them if only the address or the path is configured.
 
-use tidegate_api::{ApiConfig, ApiState, listen, serve};
 use tidegate_tests::http;
+use tidegate_tests::nodes::Nodes;
 use tidegate_tests::process::Process;
 
 struct Check {
@@ -83,17 +83,12 @@ const CHECKS: [Check; 13] = [
 #[test]
 fn health_checks_pass_without_configuration() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let starting = runtime.block_on(async {
-        let listener = listen("127.0.0.1", 0).await.unwrap();
-        let address = listener.local_addr().unwrap();
-        tokio::spawn(serve(
-            listener,
-            ApiState::new(ApiConfig::default()),
-            tidegate_admin::routes(),
-            Box::pin(std::future::pending()),
-        ));
-        address
-    });
+    // One of three voters cannot finish its start.
+    let mut nodes = Nodes::new(3).unwrap();
+    nodes.start(1).unwrap();
+    let starting = nodes.at.client(1);
+    nodes.until("the node listens", || http::get(starting, "/livez").ok()).unwrap();
+
     let data = tempfile::tempdir().unwrap();
     let node = Process::start(data.path()).unwrap();
     for Check { sender, head, healthy } in &CHECKS {

@@ -9,5 +9,4 @@ mod repair;
 mod retention;
 pub(crate) mod second_reader;
 mod sick;
-mod slow;
 mod trim;

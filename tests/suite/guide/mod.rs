@@ -7,7 +7,7 @@
 mod document;
 mod expect;
 mod shell;
-pub(crate) mod tables;
+mod tables;
 mod unusual_input;
 
 use std::path::Path;
@@ -223,11 +223,16 @@ fn translations_have_the_same_commands() {
 /// The first commands of the README are the ones that the node prints when it is ready.
 #[test]
 fn the_readme_begins_with_the_banner() {
-    let shown = tidegate_server::banner::curl_lines("http://127.0.0.1:8080");
+    let data = tempfile::tempdir().unwrap();
+    let node = Process::start(data.path()).unwrap();
     let document = read("README.md");
     let first =
         document.steps.iter().find_map(|step| if let Step::Run(commands) = step { Some(commands) } else { None });
     let commands: Vec<&str> = first.unwrap().iter().map(|command| command.text.as_str()).collect();
+
+    assert!(node.prints("records?offset=0"), "{}", node.output());
+    let banner = node.output().replace(&node.address().to_string(), ADDRESS);
+    let shown = Vec::from_iter(banner.lines().map(str::trim).filter(|line| line.starts_with("curl ")));
     assert_eq!(commands, shown, "the banner and the README say the same");
 }
 

@@ -14,8 +14,6 @@ use tidegate_tests::http::{self, Request};
 use tidegate_tests::live::{Socket, Stream};
 use tidegate_tests::process::Process;
 
-use crate::topic::create_topic;
-
 /// A node with the topic `t`.
 pub(crate) struct Site {
     pub(crate) node: Process,
@@ -178,32 +176,6 @@ fn streams_follow_their_topic() {
     assert_eq!(next(|| streams[0].frame())["problem"]["code"], "topic-not-found");
     site.call("PUT", "/v1/topics/t", &json!({"partitions": 1}));
     assert_eq!(site.get(&format!("/v1/topics/t/stream?cursor={before}"))["code"], "invalid-cursor");
-}
-
-/// A stopping node ends streams cleanly and closes sockets with 1012. It answers a new request for events with 200,
-/// not 503.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_stopping_node_sends_its_clients_away() {
-    let node = tidegate_tests::cluster::TestNode::start(tidegate_storage::io::Faulty::new(), Default::default())
-        .await
-        .unwrap();
-    create_topic(node.address(), r#"{"name":"t"}"#);
-    let mut events = Stream::open(node.address(), "/v1/topics/t/stream", "").unwrap();
-    let mut socket = Socket::open(node.address(), false).unwrap();
-    until_caught_up(|| events.frame());
-    ask(&mut socket, &json!({"op": "hello"}), "ready");
-    node.broker().drain();
-    assert_eq!((events.frame().unwrap()["op"].as_str(), events.line().ok()), (Some("reconnect"), None));
-    expect(&mut socket, "reconnect");
-    assert_eq!(expect(&mut socket, "close")["code"], 1012);
-    let again = Request::get("/v1/topics/t/stream").header("accept", "text/event-stream").send(node.address()).unwrap();
-    assert_eq!(
-        (again.status, again.header("content-type"), again.text().as_str()),
-        (200, Some("text/event-stream"), "retry: 1000\n: draining\n\n")
-    );
-    assert_eq!(http::get(node.address(), "/v1/topics/t/stream?format=ndjson").unwrap().code(), "draining");
-    drop((events, socket));
-    node.stop().await.unwrap();
 }
 
 /// Wrong requests for a stream are refused before it begins.

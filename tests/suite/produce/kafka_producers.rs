@@ -10,9 +10,9 @@ use tempfile::TempDir;
 use tidegate_tests::http::{Answer, Request, get};
 use tidegate_tests::oracle::{self, CODECS, OracleRecord};
 use tidegate_tests::process::Process;
+use tidegate_tests::tables::table;
 use tidegate_types::{BatchHeader, Codec, StoredBatches};
 
-use crate::guide::tables::table;
 use crate::topic::create_topic;
 
 /// The batch of one produce request.

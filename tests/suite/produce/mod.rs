@@ -1,6 +1,5 @@
 //! Writing records, in each form of request.
 
-mod coalescing;
 mod events;
 mod exactly_once;
 mod in_equals_out;

@@ -52,8 +52,22 @@ fn await_memory(address: SocketAddr, target: &str) {
 /// Forty clients request values that are small on disk and huge when decompressed, in every format, and do not read
 /// them. The node stays within its memory limit, refuses what exceeds it, and works normally when the clients are gone.
 #[test]
-#[ignore = "make test-long"]
 fn clients_that_do_not_read_cannot_fill_memory() {
+    check_memory(&[Request::get("/v1/topics/t/partitions/0/records/1")]);
+}
+
+/// The same holds for the other forms of a response.
+#[test]
+#[ignore = "make test-long"]
+fn no_form_of_a_response_fills_memory() {
+    check_memory(&[
+        Request::get("/v1/topics/t/partitions/0/records?offset=0&max_bytes=67108864"),
+        Request::get("/v1/topics/t/partitions/0/records?offset=0&max_bytes=67108864").header("accept-encoding", "gzip"),
+        Request::get("/v1/topics/t/partitions/0/batches?offset=0&max_bytes=1"),
+    ]);
+}
+
+fn check_memory(forms: &[Request]) {
     let data = tempfile::tempdir().unwrap();
     // The allocator returns freed memory at once, so that the test sees what the node uses.
     let node = Process::start_in(data.path(), &[], &[("MIMALLOC_PURGE_DELAY", "0")]).unwrap();
@@ -67,13 +81,7 @@ fn clients_that_do_not_read_cannot_fill_memory() {
     }
     let before = peak_bytes(&node);
     let bound = Limits::default().in_flight_bytes as u64 + SLACK_BYTES;
-    let forms = [
-        Request::get("/v1/topics/t/partitions/0/records/1"),
-        Request::get("/v1/topics/t/partitions/0/records?offset=0&max_bytes=67108864"),
-        Request::get("/v1/topics/t/partitions/0/records?offset=0&max_bytes=67108864").header("accept-encoding", "gzip"),
-        Request::get("/v1/topics/t/partitions/0/batches?offset=0&max_bytes=1"),
-    ];
-    for form in &forms {
+    for form in forms {
         let mut readers: Vec<_> = (0..READERS).map(|_| ask(address, form)).collect();
         let statuses: Vec<_> = readers.iter_mut().map(status).collect();
         let served = statuses.iter().filter(|status| **status == 200).count();

@@ -16,7 +16,8 @@ pub(super) fn crate_of(path: &str) -> &'static str {
 pub(super) fn is_crate_root(path: &str) -> bool {
     let inner = path[crate_of(path).len()..].trim_start_matches('/');
     let folder = inner.rsplit_once('/').map_or("", |(folder, _)| folder);
-    if folder.strip_prefix("src/bin/").is_some_and(|name| !name.contains('/')) && inner.ends_with("/main.rs") {
+    let program = folder.strip_prefix("src/bin/").or(folder.strip_prefix("tests/"));
+    if program.is_some_and(|name| !name.contains('/')) && inner.ends_with("/main.rs") {
         return true;
     }
     matches!(inner, "src/lib.rs" | "src/main.rs" | "build.rs")

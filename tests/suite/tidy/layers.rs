@@ -6,8 +6,16 @@ use std::fs;
 use super::crates::module_files;
 use super::{assert_none, imports, is_test, root, sources};
 
-const LAYERED: [&str; 6] =
-    ["api/src/", "api/kafka/src/", "api/listener/src/", "cluster/controller/src/", "cluster/src/", "storage/src/"];
+const LAYERED: [&str; 8] = [
+    "api/src/",
+    "api/kafka/src/",
+    "api/listener/src/",
+    "cluster/controller/src/",
+    "cluster/src/",
+    "cluster/machines/src/",
+    "cluster/model/src/",
+    "storage/src/",
+];
 
 /// The modules in the tree below the line that begins with `folder`. Their lines are indented by two spaces, and two
 /// more spaces begin a description.
@@ -45,13 +53,13 @@ fn modules_use_only_lower_layers() {
     assert_none(&LAYERED.map(|folder| complaints(folder, &layers(&page, folder), &sources)).concat());
 
     let planted = [
-        ("cluster/src/error/mod.rs", "use crate::groups::GroupState;"),
+        ("cluster/src/append.rs", "use crate::partition::Partition;"),
         // The root re-exports a name of a higher layer.
-        ("cluster/src/share.rs", "fn f(_: crate::Gateway) {}"),
+        ("cluster/src/pools.rs", "fn f(_: crate::Gateway) {}"),
         // The file only re-exports the name.
         ("cluster/src/stored/mod.rs", "pub use super::subscription::Fetched;"),
         // The name is of a lower layer, but the path leads through a higher one.
-        ("cluster/src/admission.rs", "use crate::broker::Error;"),
+        ("cluster/src/admission.rs", "use crate::broker::Admission;"),
     ];
     for (file, line) in planted {
         sources.get_mut(file).unwrap().push_str(line);

@@ -19,16 +19,19 @@ use crates::{is_crate_root, module_files, unreachable_complaints};
 use size::{FILE_LINES, FUNCTION_LINES, LINE_COLUMNS, folder_complaints, large, ratchet_complaints, width_complaints};
 use source::Code;
 
-/// The folder of each crate, and which others it may use. A crate is called after the last part of its folder.
-const CRATES: [(&str, &[&str]); 15] = [
+/// The folder of each crate, and which others it may use. Crates are named without `tidegate-`.
+const CRATES: [(&str, &[&str]); 18] = [
     ("types", &[]),
     ("storage", &["types"]),
-    ("cluster", &["storage", "types"]),
-    ("cluster/controller", &["cluster", "storage", "types"]),
-    ("api/listener", &["cluster", "types"]),
-    ("api/kafka", &["listener", "cluster", "types"]),
-    ("api", &["listener", "cluster", "types"]),
-    ("api/admin", &["api", "listener", "cluster", "types"]),
+    ("cluster/model", &["storage", "types"]),
+    ("cluster/machines", &["model", "storage", "types"]),
+    ("cluster", &["machines", "model", "storage", "types"]),
+    ("cluster/controller", &["cluster", "machines", "model", "storage", "types"]),
+    ("api/listener", &["cluster", "model", "types"]),
+    ("api/kafka", &["listener", "cluster", "model", "types"]),
+    ("api/kafka/handlers", &["kafka", "listener", "cluster", "model", "types"]),
+    ("api", &["listener", "cluster", "model", "types"]),
+    ("api/admin", &["api", "listener", "cluster", "model", "types"]),
     ("client", &["types"]),
     ("client/transfer", &["client", "types"]),
     ("client/cli", &["transfer", "client", "types"]),
@@ -36,12 +39,15 @@ const CRATES: [(&str, &[&str]); 15] = [
     (
         "server",
         &[
+            "tests",
             "allocator",
             "admin",
             "api",
+            "kafka-handlers",
             "kafka",
             "controller",
             "cluster",
+            "model",
             "storage",
             "cli",
             "transfer",
@@ -49,15 +55,19 @@ const CRATES: [(&str, &[&str]); 15] = [
             "types",
         ],
     ),
-    ("tests", &["server", "admin", "api", "controller", "cluster", "storage", "client", "types"]),
-    ("tests/benches", &["tests", "client", "types"]),
+    // A change of the node must not compile the suite again.
+    ("tests", &["storage", "client", "types"]),
+    ("tests/benches", &["tests", "machines", "model", "client", "types"]),
 ];
 
 /// External crates that a crate must not use.
-const FORBIDDEN_DEPENDENCIES: [(&str, &[&str]); 9] = [
+const FORBIDDEN_DEPENDENCIES: [(&str, &[&str]); 12] = [
     ("types", &["tokio", "axum", "hyper", "rocksdb", "openraft", "serde_json"]),
     ("storage", &["tokio", "axum", "hyper", "openraft", "reqwest"]),
     ("cluster", &["axum", "hyper", "rocksdb", "openraft", "reqwest", "utoipa"]),
+    ("cluster/model", &["axum", "hyper", "rocksdb", "openraft", "reqwest", "utoipa"]),
+    ("cluster/machines", &["axum", "hyper", "rocksdb", "openraft", "reqwest", "utoipa"]),
+    ("api/kafka/handlers", &["axum", "hyper", "utoipa", "rocksdb", "openraft"]),
     ("cluster/controller", &["axum", "hyper", "rocksdb", "reqwest", "utoipa"]),
     ("api/admin", &["rocksdb", "openraft"]),
     ("api/listener", &["hyper", "utoipa", "rocksdb", "openraft"]),

@@ -28,18 +28,30 @@ impl Code {
     pub(super) fn of(source: &str) -> Self {
         let bytes = source.as_bytes();
         let mut text = String::with_capacity(source.len());
+        let mut copied = 0;
         let mut at = 0;
+        // Tests are not optimised, so this loop makes no call for most bytes.
         while at < bytes.len() {
-            let end = at + blank_len(&source[at..], text.chars().next_back());
-            if end == at {
-                let c = source[at..].chars().next().unwrap();
-                text.push(c);
-                at += c.len_utf8();
-            } else {
-                text.extend(source[at..end].chars().map(|c| if c == '\n' { '\n' } else { ' ' }));
-                at = end;
+            let length = match bytes[at] {
+                b'/' | b'"' | b'\'' => blank_len(&source[at..], None),
+                b'b' | b'c' | b'r' if at + 1 < bytes.len() && matches!(bytes[at + 1], b'"' | b'#' | b'r') => {
+                    blank_len(&source[at..], source[..at].chars().next_back())
+                }
+                _ => 0,
+            };
+            if length == 0 {
+                at += 1;
+                continue;
             }
+
+            text.push_str(&source[copied..at]);
+            let blanks =
+                Vec::from_iter(source[at..at + length].split('\n').map(|line| " ".repeat(line.chars().count())));
+            text.push_str(&blanks.join("\n"));
+            at += length;
+            copied = at;
         }
+        text.push_str(&source[copied..]);
         Self { text }
     }
 

@@ -1,4 +1,4 @@
-// Reads the records of `__consumer_offsets`. cluster/src/groups/log_record has their format, which is Kafka's.
+// Reads the records of `__consumer_offsets`. cluster/machines/src/groups/log_record has their format, which is Kafka's.
 
 import { type Row, valueBytes } from './record';
 

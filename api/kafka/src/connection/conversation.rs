@@ -14,10 +14,10 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{
     ApiKey, ProduceRequest, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
 };
-use tidegate_cluster::security::{AccessError, Direction, InFlight, RequestKind};
 use tidegate_cluster::{Error, Gateway, Permit};
 use tidegate_listener::accept::ConnectionGuard;
 use tidegate_listener::stream::Stream;
+use tidegate_model::security::{AccessError, Direction, InFlight, RequestKind};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::closed::Closed;
@@ -26,11 +26,10 @@ use super::meters::Meters;
 use super::sender::{ResponseHeader, Sender};
 use crate::config::KafkaConfig;
 use crate::context::{Connection, Context};
-use crate::dispatch::dispatch;
 use crate::errors::message;
-use crate::handlers::records::{self, FetchState};
-use crate::handlers::versions;
+use crate::records::{self, FetchState};
 use crate::sasl::Login;
+use crate::versions;
 use crate::wire::{Body, Request, WireError};
 
 /// The time from the accept to the end of the login.
@@ -201,7 +200,7 @@ impl<'c> Conversation<'c> {
         let handled = if is_fetch {
             records::fetch(&context, &mut self.fetches, request.decode()?).map(Ok).boxed()
         } else {
-            dispatch(&context, request)?
+            (self.config.dispatch)(&context, request)?
         };
 
         let may_wait_long =

@@ -8,6 +8,7 @@ use bytes::BufMut as _;
 use tidegate_cluster::FileRange;
 use tidegate_listener::sendfile::FileSender;
 use tidegate_listener::stream::Stream;
+use tidegate_model::tasks::run_blocking;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::timeout;
 
@@ -91,7 +92,7 @@ impl Sender {
             self.gathered.clear();
         }
         if !range.read_cached(&mut self.gathered)? {
-            let read = tokio::task::spawn_blocking(move || range.read()).await;
+            let read = run_blocking(move || range.read()).await;
             self.gathered.extend_from_slice(&read.map_err(io::Error::from)??);
         }
         Ok(())

@@ -6,11 +6,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{SaslAuthenticateResponse, SaslHandshakeResponse};
-use tidegate_cluster::security::{AccessError, CredentialFault};
 use tidegate_cluster::{Error, Gateway, Principal};
 use tidegate_listener::auth::{AuthError, Credential, authenticate};
 use tidegate_listener::client::Client;
 use tidegate_listener::jwt::JwtError;
+use tidegate_model::security::{AccessError, CredentialFault};
 use uuid::Uuid;
 
 use self::messages::Scram;

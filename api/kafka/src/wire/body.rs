@@ -10,7 +10,7 @@ use super::request::WireError;
 const FILE_PART_BYTES: u64 = 1 << 20;
 
 #[derive(Debug)]
-pub(crate) enum Part {
+pub enum Part {
     Bytes(Bytes),
     File(FileRange),
 }
@@ -25,21 +25,21 @@ impl Part {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Body {
+pub struct Body {
     parts: Vec<Part>,
     /// The bytes after `parts`.
     end: BytesMut,
 }
 
 impl Body {
-    pub(crate) fn of(response: &impl Encodable, version: i16) -> Result<Self, WireError> {
+    pub fn of(response: &impl Encodable, version: i16) -> Result<Self, WireError> {
         let mut end = BytesMut::with_capacity(256);
         response.encode(&mut end, version).map_err(|error| WireError::Encoding(error.to_string()))?;
         Ok(Self { end, ..Self::default() })
     }
 
     /// The buffer for the next bytes.
-    pub(crate) fn bytes(&mut self) -> &mut BytesMut {
+    pub fn bytes(&mut self) -> &mut BytesMut {
         &mut self.end
     }
 
@@ -48,7 +48,7 @@ impl Body {
         self.parts.extend(files.pieces(FILE_PART_BYTES).map(Part::File));
     }
 
-    pub(crate) fn len(&self) -> u64 {
+    pub fn len(&self) -> u64 {
         self.parts.iter().map(Part::len).sum::<u64>() + self.end.len() as u64
     }
 

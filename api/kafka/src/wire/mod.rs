@@ -10,5 +10,5 @@ mod request;
 mod tests;
 
 pub(crate) use self::apis::APIS;
-pub(crate) use self::body::{Body, Part};
-pub(crate) use self::request::{Request, WireError};
+pub use self::body::{Body, Part};
+pub use self::request::{Request, WireError};

@@ -12,7 +12,7 @@ const ELEMENT_BYTES: usize = 256;
 
 /// Why a frame cannot be read or written.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum WireError {
+pub enum WireError {
     #[error("this node does not serve version {version} of request {key}")]
     Unknown { key: i16, version: i16 },
     /// The client gets the versions that it can use instead.
@@ -27,11 +27,11 @@ pub(crate) enum WireError {
 }
 
 #[derive(Debug)]
-pub(crate) struct Request {
-    pub(crate) key: ApiKey,
-    pub(crate) version: i16,
+pub struct Request {
+    pub key: ApiKey,
+    pub version: i16,
     pub(crate) correlation_id: i32,
-    pub(crate) client_id: StrBytes,
+    pub client_id: StrBytes,
     /// The memory that the request takes beside its frame.
     pub(crate) decoded_bytes: usize,
     pub(super) body: Bytes,
@@ -39,7 +39,7 @@ pub(crate) struct Request {
 
 impl Request {
     /// Validates a frame without its length. Bytes after the last field are ignored, as by Kafka.
-    pub(crate) fn of(frame: &Bytes) -> Result<Self, WireError> {
+    pub fn of(frame: &Bytes) -> Result<Self, WireError> {
         let mut walk = Walk { rest: frame, ..Walk::default() };
         let key = i16::from_be_bytes(walk.fixed().map_err(|_| WireError::Unnamed)?);
         let version = i16::from_be_bytes(walk.fixed().map_err(|_| WireError::Unnamed)?);
@@ -74,7 +74,7 @@ impl Request {
     }
 
     /// The strings and bytes of the result are slices of the frame.
-    pub(crate) fn decode<R: Decodable>(&self) -> Result<R, WireError> {
+    pub fn decode<R: Decodable>(&self) -> Result<R, WireError> {
         let (mut body, version) = self.decodable();
         R::decode(&mut body, version).map_err(|error| WireError::Malformed {
             key: self.key,

@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use tidegate_model::tasks::run_blocking;
 use tokio::sync::Mutex;
 
 use super::keys::KeySet;
@@ -37,7 +38,7 @@ impl IssuerFile {
             let _reading = reading;
             file.parse_now(parse)
         };
-        tokio::task::spawn_blocking(read).await.map_err(|error| error.to_string())?
+        run_blocking(read).await.map_err(|error| error.to_string())?
     }
 }
 

@@ -40,6 +40,7 @@ use fetch::Fetcher;
 pub use file::IssuerFile;
 use keys::{Digest, KeySet};
 use refresh::Refresher;
+use tidegate_model::tasks::run_blocking;
 pub use token::JwtError;
 use token::Signed;
 
@@ -154,7 +155,7 @@ impl Issuers {
             let _running = running;
             keys.signer(&signed)
         };
-        tokio::task::spawn_blocking(check).await.unwrap_or(Err(JwtError::Unavailable))
+        run_blocking(check).await.unwrap_or(Err(JwtError::Unavailable))
     }
 }
 

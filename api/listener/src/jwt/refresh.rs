@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_model::tasks::spawn;
 use tidegate_types::Clock;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
@@ -70,7 +71,7 @@ pub(super) struct Refresher {
 impl Refresher {
     pub(super) fn start(config: &IssuerConfig, fetcher: Fetcher, clock: Arc<dyn Clock>) -> Self {
         let state = watch::Sender::new(State::default());
-        let task = tokio::spawn(run(config.name.clone(), config.refresh, fetcher, state.clone(), Arc::clone(&clock)));
+        let task = spawn(run(config.name.clone(), config.refresh, fetcher, state.clone(), Arc::clone(&clock)));
         Self { state, waiting: Semaphore::new(WAITING_MAX), clock, task }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! Each handshake takes the current [`TlsSettings`]. A connection keeps those of its handshake when they are replaced.
 
-mod outgoing;
+pub mod outgoing;
 mod refusal;
 mod settings;
 mod subject;

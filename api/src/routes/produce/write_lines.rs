@@ -25,6 +25,7 @@ use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use tidegate_cluster::{Gateway, Produce, ProduceOptions, Topic};
+use tidegate_model::tasks;
 use tidegate_types::{ErrorCode, SideEffects, TopicConfig};
 use tokio::time::Instant;
 
@@ -85,7 +86,7 @@ pub(crate) async fn write_lines(
     if is_live && parts.version == Version::HTTP_2 {
         // HTTP/2 drops the call when the client disconnects. A separate task still writes the complete lines that have
         // arrived.
-        return tokio::spawn(answer).await.unwrap_or_else(|error| Err(ApiError::fault(ErrorCode::Internal, error)));
+        return tasks::run(answer).await.unwrap_or_else(|error| Err(ApiError::fault(ErrorCode::Internal, error)));
     }
     answer.await
 }

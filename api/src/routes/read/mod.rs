@@ -2,7 +2,6 @@
 
 mod export;
 pub(super) mod fetch;
-mod offsets;
 mod search;
 mod stream;
 mod websocket;
@@ -19,10 +18,5 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
     // Streams and sockets share their encoded records.
     let live = stream::router().merge(websocket::router()).layer(Extension(Arc::<LiveCache>::default()));
 
-    OpenApiRouter::new()
-        .merge(fetch::router())
-        .merge(search::router())
-        .merge(export::router())
-        .merge(live)
-        .merge(offsets::router())
+    OpenApiRouter::new().merge(fetch::router()).merge(search::router()).merge(export::router()).merge(live)
 }

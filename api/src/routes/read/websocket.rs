@@ -10,6 +10,7 @@ use axum::http::header::{
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Version};
 use axum::response::{IntoResponse, Response};
 use tidegate_listener::client::Client;
+use tidegate_model::tasks::spawn;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -101,7 +102,7 @@ fn upgrade<F: Future<Output = ()> + Send>(
     let upgrade = hyper::upgrade::on(&mut request);
     let gateway = state.node()?.clone();
     let limits = state.limits().clone();
-    tokio::spawn(async move {
+    spawn(async move {
         // An error means that the client has disconnected.
         if let Ok(connection) = upgrade.await {
             serve(Wire::new(connection, gateway, &limits).await).await;

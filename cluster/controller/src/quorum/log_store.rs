@@ -12,7 +12,7 @@ use openraft::{
     AnyError, Entry, ErrorSubject, ErrorVerb, LogId, LogState, OptionalSend, RaftLogReader, StorageError,
     StorageIOError, Vote,
 };
-use tidegate_cluster::metadata::codec::{self, CodecError};
+use tidegate_machines::metadata::codec::{self, CodecError};
 use tidegate_storage::kv::{KvStore, LogRecord};
 
 use super::contacts::Contacts;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use openraft::Membership;
 use serde::{Deserialize, Serialize};
-use tidegate_cluster::metadata::name_nodes;
+use tidegate_model::metadata::name_nodes;
 use tidegate_types::NodeId;
 use uuid::Uuid;
 

@@ -9,7 +9,7 @@ use openraft::{
     CommittedLeaderId, Entry, EntryPayload, LeaderId, LogId, Membership, SnapshotMeta, StoredMembership, Vote,
 };
 use serde::{Deserialize, Serialize};
-use tidegate_cluster::metadata::command::{Command, CommandResult};
+use tidegate_model::metadata::command::{Command, CommandResult};
 use uuid::Uuid;
 
 openraft::declare_raft_types!(
@@ -189,7 +189,7 @@ impl From<SnapshotRecord> for SnapshotMeta<u64, Member> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tidegate_cluster::metadata::codec::{decode, encode};
+    use tidegate_machines::metadata::codec::{decode, encode};
 
     fn log_id(index: u64) -> LogId<u64> {
         LogId::new(CommittedLeaderId::new(2, 1), index)

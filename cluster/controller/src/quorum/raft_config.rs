@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use openraft::{Config, SnapshotPolicy};
-use tidegate_cluster::metadata::image::ClusterSecret;
-use tidegate_cluster::metadata::quorum::QuorumError;
+use tidegate_model::metadata::image::ClusterSecret;
+use tidegate_model::metadata::quorum::QuorumError;
 use tidegate_types::ClusterId;
 
 /// Timeouts of the quorum, by the monotonic clock.

@@ -7,11 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::{CommittedLeaderId, Entry, EntryPayload, LogId, Membership, Vote};
-use tidegate_cluster::metadata::codec;
-use tidegate_cluster::metadata::command::Command;
-use tidegate_cluster::metadata::evidence::Doubt;
-use tidegate_cluster::metadata::quorum::QuorumError;
-use tidegate_cluster::metadata::state::MetadataState;
+use tidegate_machines::metadata::codec;
+use tidegate_machines::metadata::state::MetadataState;
+use tidegate_model::metadata::command::Command;
+use tidegate_model::metadata::evidence::Doubt;
+use tidegate_model::metadata::quorum::QuorumError;
 use tidegate_storage::kv::KvStore;
 use tidegate_types::{NodeId, TopicPartition};
 use uuid::Uuid;

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tidegate_cluster::metadata::codec;
-use tidegate_cluster::metadata::quorum::QuorumError;
+use tidegate_machines::metadata::codec;
+use tidegate_model::metadata::quorum::QuorumError;
 use tidegate_storage::kv::KvStore;
 use uuid::Uuid;
 

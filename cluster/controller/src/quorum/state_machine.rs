@@ -11,11 +11,11 @@ use openraft::{
     Entry, EntryPayload, ErrorSubject, ErrorVerb, LogId, OptionalSend, RaftSnapshotBuilder, Snapshot, SnapshotMeta,
     StorageError, StoredMembership,
 };
-use tidegate_cluster::metadata::codec;
-use tidegate_cluster::metadata::command::CommandResult;
-use tidegate_cluster::metadata::election::{Effect, ElectionKind};
-use tidegate_cluster::metadata::image::{MetadataImage, VersionedImage};
-use tidegate_cluster::metadata::state::MetadataState;
+use tidegate_machines::metadata::codec;
+use tidegate_machines::metadata::election::{Effect, ElectionKind};
+use tidegate_machines::metadata::state::MetadataState;
+use tidegate_model::metadata::command::CommandResult;
+use tidegate_model::metadata::image::{MetadataImage, VersionedImage};
 use tidegate_storage::kv::{KvStore, MetadataBatch, MetadataKey, StoredSnapshot};
 use tokio::sync::watch;
 
@@ -255,13 +255,13 @@ mod tests {
         let (_directory, _, mut taker) = InTemporaryDirectories.build().await.unwrap();
         let register = |node_id: u64, index: u64| Entry::<TypeConfig> {
             log_id: LogId::new(openraft::CommittedLeaderId::new(1, 1), index),
-            payload: EntryPayload::Normal(tidegate_cluster::metadata::command::Command::RegisterNode {
+            payload: EntryPayload::Normal(tidegate_model::metadata::command::Command::RegisterNode {
                 node_id: NodeId::new(node_id),
                 client_address: "h:1".to_owned(),
                 peer_address: None,
                 rack: None,
                 directory_id: Uuid::from_u128(1),
-                process: tidegate_cluster::metadata::image::NodeProcess::new(Uuid::nil()),
+                process: tidegate_model::metadata::image::NodeProcess::new(Uuid::nil()),
             }),
         };
         giver.apply([register(1, 1), register(2, 2)]).await.unwrap();

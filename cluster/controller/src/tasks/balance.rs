@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tidegate_cluster::metadata::image::MetadataImage;
+use tidegate_model::metadata::image::MetadataImage;
 use tidegate_types::NodeId;
 use tokio::time::Instant;
 

@@ -8,12 +8,12 @@ use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use tidegate_cluster::controller::ControllerHandle as _;
-use tidegate_cluster::metadata::image::{MetadataImage, NodeState, VersionedImage};
-use tidegate_cluster::metadata::quorum::{MetadataQuorum as _, QuorumMembership};
-use tidegate_cluster::metadata::state::MetadataState;
 use tidegate_cluster::peer::client::{CallError, PeerClient};
 use tidegate_cluster::peer::message::{Kind, NodeIdentity};
 use tidegate_cluster::standing::{DOUBT_MAX, Lease};
+use tidegate_machines::metadata::state::MetadataState;
+use tidegate_model::metadata::image::{MetadataImage, NodeState, VersionedImage};
+use tidegate_model::metadata::quorum::{MetadataQuorum as _, QuorumMembership};
 use tidegate_types::NodeId;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 

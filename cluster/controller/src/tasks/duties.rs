@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use tidegate_cluster::controller::ControllerHandle as _;
-use tidegate_cluster::metadata::command::{Command, CommandResult, RequestedElection};
-use tidegate_cluster::metadata::image::{MetadataImage, NodeState};
-use tidegate_cluster::metadata::placement::Placement;
-use tidegate_cluster::metadata::quorum::{MetadataQuorum as _, QuorumError, QuorumMembership};
 use tidegate_cluster::peer::CallFailure;
 use tidegate_cluster::peer::client::CallError;
 use tidegate_cluster::reports::worst_linked;
+use tidegate_machines::metadata::placement::Placement;
+use tidegate_model::metadata::command::{Command, CommandResult, RequestedElection};
+use tidegate_model::metadata::image::{MetadataImage, NodeState};
+use tidegate_model::metadata::quorum::{MetadataQuorum as _, QuorumError, QuorumMembership};
 use tidegate_types::NodeId;
 use tokio::time::{Instant, sleep, timeout};
 

@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use tidegate_cluster::controller::ControllerHandle as _;
-use tidegate_cluster::metadata::node::NodeState;
-use tidegate_cluster::metadata::quorum::{MetadataQuorum as _, QuorumError};
 use tidegate_cluster::peer::CallFailure;
 use tidegate_cluster::peer::client::CallError;
 use tidegate_cluster::peer::message::{Kind, NodeIdentity};
 use tidegate_cluster::reports::Reports;
+use tidegate_model::metadata::node::NodeState;
+use tidegate_model::metadata::quorum::{MetadataQuorum as _, QuorumError};
 use tidegate_types::NodeId;
 use tokio::time::{Instant, sleep, timeout};
 

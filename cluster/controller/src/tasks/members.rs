@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use tidegate_cluster::controller::ControllerHandle as _;
 use tidegate_cluster::controller::MemberChange;
-use tidegate_cluster::error::Error;
-use tidegate_cluster::metadata::command::{Command, CommandRejection, CommandResult};
-use tidegate_cluster::metadata::quorum::{MetadataQuorum as _, QuorumError};
 use tidegate_cluster::peer::message::{Kind, NodeIdentity};
+use tidegate_model::error::Error;
+use tidegate_model::metadata::command::{Command, CommandRejection, CommandResult};
+use tidegate_model::metadata::quorum::{MetadataQuorum as _, QuorumError};
 use tidegate_types::NodeId;
 
 use super::messages::{ChangeReply, Introduction, JoinReply};

@@ -1,9 +1,9 @@
 //! The bodies of the calls about members: JSON. Fields and variants are never renamed.
 
 use serde::{Deserialize, Serialize};
-use tidegate_cluster::metadata::version::Versions;
 use tidegate_cluster::peer::message::NodeIdentity;
 use tidegate_cluster::reports::NodeReport;
+use tidegate_model::metadata::version::Versions;
 use tidegate_types::{ClusterId, NodeId};
 
 use crate::quorum::Stamp;

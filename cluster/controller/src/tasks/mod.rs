@@ -1,5 +1,5 @@
 //! The tasks that make several nodes a cluster. Each node with a peer listener runs them; the leader of the metadata
-//! quorum is the active controller. They only propose commands: [`tidegate_cluster::metadata::state`] decides.
+//! quorum is the active controller. They only propose commands: [`tidegate_machines::metadata::state`] decides.
 //!
 //! | module | runs on | subject |
 //! |---|---|---|
@@ -32,15 +32,15 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
 use tidegate_cluster::controller::{ControllerHandle, MemberChange};
-use tidegate_cluster::error::Error;
-use tidegate_cluster::metadata::image::{ClusterSecret, VersionedImage};
-use tidegate_cluster::metadata::name_nodes;
-use tidegate_cluster::metadata::quorum::{MetadataQuorum as _, QuorumError, QuorumProgress};
-use tidegate_cluster::metadata::version::Versions;
 use tidegate_cluster::peer::client::{CallError, PeerClient};
 use tidegate_cluster::peer::message::{Kind, NodeIdentity, PeerError, PeerRequest, json, parse};
 use tidegate_cluster::reports::{NodeReport, Reports};
 use tidegate_cluster::standing::Standing;
+use tidegate_model::error::Error;
+use tidegate_model::metadata::image::{ClusterSecret, VersionedImage};
+use tidegate_model::metadata::name_nodes;
+use tidegate_model::metadata::quorum::{MetadataQuorum as _, QuorumError, QuorumProgress};
+use tidegate_model::metadata::version::Versions;
 use tidegate_types::{ClusterId, NodeId};
 use tokio::sync::watch;
 use tokio::time::Instant;

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use tidegate_types::{GroupId, MemberId};
 
 use super::*;
-use crate::groups::tests::subscription;
 use crate::{GroupPoll, GroupStart};
 
 /// `acks=leader` does not wait for the sync, but its records are readable only after the sync.
@@ -140,8 +139,15 @@ async fn an_idle_member_gets_records_only_after_a_sync() {
     node.produce(&topic, &["v"]).await.unwrap();
     let group = GroupId::new("g").unwrap();
     let member = MemberId::new("m").unwrap();
+    let subscription = crate::GroupSubscription {
+        topics: BTreeSet::from([topic.name.clone()]),
+        rebalance_timeout_ms: 60_000,
+        session_timeout_ms: 45_000,
+        max_poll_interval_ms: 60_000,
+        ..Default::default()
+    };
     let joined =
-        node.gateway.join_group(&group, &member, subscription(0), GroupStart::Earliest, None, false).await.unwrap();
+        node.gateway.join_group(&group, &member, subscription, GroupStart::Earliest, None, false).await.unwrap();
     let cursor =
         node.gateway.heartbeat(&group, &member, &joined.cursor(), false, Duration::ZERO).await.unwrap().cursor();
 

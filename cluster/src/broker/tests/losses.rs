@@ -1,14 +1,14 @@
 //! The only replica of a partition has lost its records. It never begins again at offset 0 by itself.
 
 use futures_util::future::BoxFuture;
+use tidegate_model::metadata::command::{Command, CommandResult};
+use tidegate_model::metadata::image::{MetadataImage, VersionedImage};
+use tidegate_model::metadata::quorum::{QuorumError, QuorumMembership, QuorumMetrics};
 use tidegate_storage::io::write_atomically;
 use tokio::sync::watch;
 
 use super::*;
 use crate::faults::FaultKind;
-use crate::metadata::command::{Command, CommandResult};
-use crate::metadata::image::{MetadataImage, VersionedImage};
-use crate::metadata::quorum::{QuorumError, QuorumMembership, QuorumMetrics};
 
 /// A quorum that stops when the node is about to go online.
 #[derive(Debug)]

@@ -1,11 +1,13 @@
 //! Transactions in one partition, without a coordinator: what readers get, and what is kept.
 
+use tidegate_model::log_state::PartitionRef;
+use tidegate_model::marker::Marker;
 use tidegate_types::Outcome::{self, Abort, Commit};
 use tidegate_types::{BatchBuilder, Encoding, LeaderEpoch, ProducerEpoch, RecordSetBuilder};
 
 use super::*;
-use crate::append::{Marker, Payload};
-use crate::forward::{LeaderWait, PartitionRef};
+use crate::append::Payload;
+use crate::forward::LeaderWait;
 use crate::subscription::{ReadBound, Subscription};
 
 const FIRST: PartitionIndex = PartitionIndex::new(0);

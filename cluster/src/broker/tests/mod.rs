@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use tidegate_model::metadata::image::ClusterSecret;
 use tidegate_storage::io::{Crash, Failure, FaultPlan, Faulty, Io, Operation};
 use tidegate_types::batch::StoredBatches;
 use tidegate_types::time::SystemClock;
@@ -14,7 +15,6 @@ use uuid::Uuid;
 
 use super::*;
 use crate::config::*;
-use crate::metadata::image::ClusterSecret;
 use crate::peer::NoPeers;
 use crate::subscription::{FetchLimits, Fetched, OffsetQuery, OffsetReset, StartPosition};
 use crate::{

@@ -1,14 +1,14 @@
 //! Queues on a disk that loses power, and beside retention.
 
+use tidegate_machines::coordinator::{Answer, StateMachine as _, Step};
+use tidegate_machines::queues::QueueCoordinator;
+use tidegate_machines::queues::calls::{Ask, Call, Findings, QueueCall, Reply};
+use tidegate_model::queues::{DeadLetterChoice, End, Outcome, Priority, Scan, ScannedRecord, SourceIndex, Verdict};
 use tidegate_types::GroupId;
 use tidegate_types::record::Header;
 use tidegate_types::record::schedule;
 
 use super::*;
-use crate::coordinator::{Answer, StateMachine as _, Step};
-use crate::queues::host::QueueCoordinator;
-use crate::queues::host::calls::{Ask, Call, Findings, QueueCall, Reply};
-use crate::queues::{DeadLetterChoice, End, Outcome, Priority, Scan, ScannedRecord, SourceIndex, Verdict};
 use crate::{DeadLetters, Job, NewRecord, QueueChange, QueueFigures, ReceiveRequest, Settle};
 
 const FIRST: PartitionIndex = PartitionIndex::new(0);
@@ -193,8 +193,8 @@ async fn a_receive_ends_among_compacted_records() {
 /// The machine of a coordinator, whose steps a test makes itself.
 struct Machine {
     machine: QueueCoordinator,
-    step: Step<<QueueCoordinator as crate::coordinator::StateMachine>::Record>,
-    id: crate::metadata::queue::QueueId,
+    step: Step<<QueueCoordinator as tidegate_machines::coordinator::StateMachine>::Record>,
+    id: tidegate_model::metadata::queue::QueueId,
 }
 
 impl Machine {

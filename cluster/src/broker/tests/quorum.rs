@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use tidegate_machines::metadata::state::MetadataState;
+use tidegate_model::metadata::image::MetadataImage;
+use tidegate_model::metadata::quorum::{QuorumError, QuorumMembership, QuorumMetrics, QuorumRole};
+use tidegate_model::metadata::version::Versions;
 use tidegate_types::LeaderEpoch;
 
 use super::*;
-use crate::metadata::image::MetadataImage;
-use crate::metadata::quorum::{QuorumError, QuorumMembership, QuorumMetrics, QuorumRole};
-use crate::metadata::state::MetadataState;
-use crate::metadata::version::Versions;
 
 /// The metadata of the cluster.
 #[derive(Debug)]

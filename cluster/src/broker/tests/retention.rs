@@ -1,8 +1,9 @@
 //! Retention: its effect on fetches, appends, files and restarts. The tests apply it themselves, without the interval.
 
+use tidegate_model::error::RangeReason;
+
 use super::*;
 use crate::NewRecord;
-use crate::error::RangeReason;
 
 const FIRST: PartitionIndex = PartitionIndex::new(0);
 const HOUR_MS: u64 = 3_600_000;

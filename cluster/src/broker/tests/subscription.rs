@@ -1,9 +1,9 @@
 //! Subscriptions to many partitions: what wakes them, and what they report.
 
 use futures_util::FutureExt as _;
+use tidegate_model::error::RangeReason;
 
 use super::*;
-use crate::error::RangeReason;
 use crate::subscription::{FetchError, ReadBound, Subscription};
 
 const FIRST: PartitionIndex = PartitionIndex::new(0);

@@ -1,9 +1,9 @@
 //! Trims: their effect on fetches, appends and restarts.
 
 use futures_util::FutureExt as _;
+use tidegate_model::error::RangeReason;
 
 use super::*;
-use crate::error::RangeReason;
 
 const FIRST: PartitionIndex = PartitionIndex::new(0);
 

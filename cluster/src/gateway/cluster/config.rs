@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tidegate_model::error::Error;
+use tidegate_model::metadata::command::{Command, CommandRejection};
+use tidegate_model::security::{Operation, Resource};
 use tidegate_types::cluster_config::{self, ConfigError};
 use tidegate_types::{GroupId, group_config};
 
-use crate::error::Error;
 use crate::gateway::Gateway;
 use crate::gateway::topics::config_violation;
-use crate::metadata::command::{Command, CommandRejection};
-use crate::security::{Operation, Resource};
 
 impl Gateway {
     /// Sets configs of the cluster, or with `None` resets them to their defaults. When this returns, the new values

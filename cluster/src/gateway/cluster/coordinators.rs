@@ -1,13 +1,13 @@
 //! Finds coordinators for clients that call them directly.
 
+use tidegate_machines::coordinator::StateMachine as _;
+use tidegate_machines::groups::GroupCoordinator;
+use tidegate_machines::transactions::TransactionCoordinator;
+use tidegate_model::error::Error;
+use tidegate_model::security::{Operation, Resource, ResourceType};
 use tidegate_types::{GroupId, NodeId, PartitionIndex};
 
-use crate::coordinator::StateMachine as _;
-use crate::error::Error;
 use crate::gateway::Gateway;
-use crate::groups::GroupCoordinator;
-use crate::security::{Operation, Resource, ResourceType};
-use crate::transactions::TransactionCoordinator;
 
 impl Gateway {
     /// The node that coordinates a group or a transactional id; `None` while there is none. The internal topic is

@@ -3,17 +3,17 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use tidegate_machines::metadata::move_plan::{self, Racks};
+use tidegate_model::error::Error;
+use tidegate_model::metadata::image::{MetadataImage, Topic};
+use tidegate_model::security::{Operation, Resource};
 use tidegate_types::{NodeId, TopicPartition};
 
 use super::replicas::PARTITIONS_MAX;
-use crate::error::Error;
 use crate::forward::LeaderWait;
 use crate::gateway::Gateway;
 use crate::gateway::cpu::Work;
 use crate::gateway::topics::violation;
-use crate::metadata::image::{MetadataImage, Topic};
-use crate::metadata::move_plan::{self, Racks};
-use crate::security::{Operation, Resource};
 
 /// The most topics that a request can name.
 const TOPICS_MAX: usize = 10_000;

@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use tidegate_machines::metadata::state::MetadataState;
+use tidegate_model::error::Error;
+use tidegate_model::metadata::command::{Command, CommandRejection};
+use tidegate_model::metadata::quorum::{QuorumMembership, QuorumMetrics, QuorumProgress};
+use tidegate_model::security::{Operation, Resource};
+use tidegate_model::tasks::run_blocking;
 use tidegate_storage::io::DiskSpace;
 use tidegate_types::{NodeId, TopicPartition};
 
 use crate::controller::MemberChange;
-use crate::error::Error;
 use crate::gateway::Gateway;
-use crate::metadata::command::{Command, CommandRejection};
-use crate::metadata::quorum::{QuorumMembership, QuorumMetrics, QuorumProgress};
-use crate::metadata::state::MetadataState;
-use crate::security::{Operation, Resource};
 
 /// The metadata quorum, as this node sees it.
 #[derive(Debug, Clone)]
@@ -97,7 +98,7 @@ impl Gateway {
             )
         };
         let (metadata_hash, metadata_bytes) =
-            tokio::task::spawn_blocking(hash).await.map_err(|error| Error::Internal(error.to_string()))?;
+            run_blocking(hash).await.map_err(|error| Error::Internal(error.to_string()))?;
         let node_id = self.broker.config().node_id;
         Ok(QuorumDescription {
             node_id,

@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
+use tidegate_model::error::Error;
+use tidegate_model::metadata::command::{Command, PartitionId, RequestedElection};
+use tidegate_model::metadata::image::{MetadataImage, PartitionState, Reassignment};
+use tidegate_model::security::{Operation, Resource};
 use tidegate_types::{LeaderEpoch, NodeId, PartitionIndex, TopicPartition};
 
-use crate::error::Error;
 use crate::faults::FaultKind;
 use crate::gateway::Gateway;
 use crate::gateway::topics::violation;
-use crate::metadata::command::{Command, PartitionId, RequestedElection};
-use crate::metadata::image::{MetadataImage, PartitionState, Reassignment};
-use crate::security::{Operation, Resource};
 
 /// The most partitions that a request can name. One entry of the metadata log has them all.
 pub(super) const PARTITIONS_MAX: usize = 10_000;

@@ -4,17 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use tidegate_machines::groups::{
+    CommittedOffset, GroupCall, GroupCursor, GroupDescription, GroupReply, GroupSummary, OFFSETS_TOPIC, OffsetCommit,
+};
+use tidegate_model::error::{CommitError, Error};
+use tidegate_model::security::{Operation, Resource};
 use tidegate_types::{GroupId, MemberId, Offset, TopicId, TopicName, TopicPartition};
 
 use super::unexpected;
-use crate::error::{CommitError, Error};
 use crate::forward::LeaderWait;
 use crate::gateway::Gateway;
 use crate::gateway::topics::violation;
-use crate::groups::{
-    CommittedOffset, GroupCall, GroupCursor, GroupDescription, GroupReply, GroupSummary, OFFSETS_TOPIC, OffsetCommit,
-};
-use crate::security::{Operation, Resource};
 
 /// How far a group is in a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]

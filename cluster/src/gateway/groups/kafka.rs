@@ -4,20 +4,20 @@
 use std::ops::RangeInclusive;
 
 use futures_util::future::join_all;
+use tidegate_machines::groups::{
+    CONSUMER, ClassicJoin, ClassicProtocol, ClassicSync, ClassicSynced, ConsumerHeartbeat, ConsumerState,
+    ConsumerSubscription, GroupCall, GroupReply, JoinOutcome, KafkaCall, KafkaGroup, KafkaGroupDescription,
+    KafkaMember, KafkaReply, OFFSETS_TOPIC,
+};
+use tidegate_model::error::{CommitError, Error, MemberError};
+use tidegate_model::security::{Operation, Resource};
 use tidegate_types::limits::GROUP_NAME_CHARACTERS_MAX;
 use tidegate_types::{GroupId, MemberId};
 use uuid::Uuid;
 
 use super::unexpected;
-use crate::error::{CommitError, Error, MemberError};
 use crate::gateway::Gateway;
 use crate::gateway::topics::violation;
-use crate::groups::{
-    CONSUMER, ClassicJoin, ClassicProtocol, ClassicSync, ClassicSynced, ConsumerHeartbeat, ConsumerState,
-    ConsumerSubscription, GroupCall, GroupReply, JoinOutcome, KafkaCall, KafkaGroup, KafkaGroupDescription,
-    KafkaMember, KafkaReply, OFFSETS_TOPIC,
-};
-use crate::security::{Operation, Resource};
 
 /// As for HTTP members.
 const SESSION_TIMEOUT_MS: RangeInclusive<i32> = 1_000..=1_800_000;

@@ -4,16 +4,18 @@
 
 use std::collections::BTreeMap;
 
+use tidegate_machines::groups::{
+    FetchedOffset, GroupCall, GroupReply, KafkaCommit, KafkaMember, KafkaOffset, OffsetsCall,
+};
+use tidegate_model::error::{CommitError, Error};
+use tidegate_model::log_state::PartitionRef;
+use tidegate_model::passes::{KafkaProducer, TransactionPass};
+use tidegate_model::security::{Operation, Resource};
 use tidegate_types::{GroupId, TopicPartition};
 
 use super::unexpected;
-use crate::error::{CommitError, Error};
-use crate::forward::PartitionRef;
 use crate::gateway::Gateway;
 use crate::gateway::topics::violation;
-use crate::groups::{FetchedOffset, GroupCall, GroupReply, KafkaCommit, KafkaMember, KafkaOffset, OffsetsCall};
-use crate::passes::{KafkaProducer, TransactionPass};
-use crate::security::{Operation, Resource};
 
 /// Kafka's `offset.metadata.max.bytes`, which counts characters.
 const METADATA_MAX: usize = 4_096;

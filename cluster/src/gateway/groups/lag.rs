@@ -5,14 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use tidegate_machines::groups::{GroupCall, GroupReply, OffsetsByTopic};
+use tidegate_model::log_state::{LogStates, PartitionRef};
+use tidegate_model::metadata::image::Topic;
 use tidegate_storage::Isolation;
 use tidegate_types::{GroupId, Offset, PartitionIndex, StoredBatches, Timestamp, TopicName, TopicPartition};
 use tokio::time::{Instant, timeout_at};
 
-use crate::forward::{LeaderWait, LogStates, PartitionRef};
+use crate::forward::LeaderWait;
 use crate::gateway::{Gateway, Work};
-use crate::groups::{GroupCall, GroupReply, OffsetsByTopic};
-use crate::metadata::image::Topic;
 use crate::subscription::{FetchLimits, Fetched, OffsetReset, StartPosition};
 
 /// How long the metrics wait for coordinators that are loading, and for records on a slow disk.

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
+use tidegate_machines::groups::{GroupCall, MemberTimeout};
+use tidegate_model::error::Error;
+use tidegate_model::log_state::PartitionRef;
 use tidegate_types::{GroupId, MemberId};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::coordinator::Recipient;
-use crate::error::Error;
-use crate::forward::PartitionRef;
 use crate::gateway::Gateway;
-use crate::groups::{GroupCall, MemberTimeout};
 
 /// The longest wait of one call for news to another node.
 const NEWS_WAIT: Duration = Duration::from_secs(25);

@@ -3,16 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
-
-use crate::cursor::{Gap, GapReason, LogPosition};
-use crate::forward::{LogState, LogStates};
-use crate::gateway::Gateway;
-use crate::groups::{
+use tidegate_machines::groups::{
     CursorPosition, GroupCursor, GroupSubscription, MemberEpoch, MemberState, OwnedPartition, Position,
 };
-use crate::metadata::history::TopicHistory;
-use crate::metadata::image::{MetadataImage, Topic};
+use tidegate_model::cursor::{Gap, GapReason, LogPosition};
+use tidegate_model::log_state::{LogState, LogStates};
+use tidegate_model::metadata::history::TopicHistory;
+use tidegate_model::metadata::image::{MetadataImage, Topic};
+use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
+
+use crate::gateway::Gateway;
 use crate::subscription::{Fetched, LogHandle};
 
 /// A member after a call.

@@ -13,20 +13,20 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_machines::coordinator::StateMachine as _;
+use tidegate_machines::groups::{
+    CursorPosition, GroupCall, GroupCoordinator, GroupCursor, GroupReply, GroupSubscription, MemberState,
+    OFFSETS_TOPIC, Position, Progress,
+};
+use tidegate_model::error::{Error, RangeReason};
+use tidegate_model::log_state::{LogStates, PartitionRef, Seen};
 use tidegate_types::{GroupId, MemberId, Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
 use tokio::time::Instant;
 
 use self::long_poll::DisconnectGuard;
 use self::member::{GroupMember, MemberPosition};
 use super::Gateway;
-use crate::coordinator::StateMachine as _;
-use crate::error::{Error, RangeReason};
-use crate::forward::{LeaderWait, LogStates, PartitionRef, Seen};
-use crate::groups::{
-    CursorPosition, GroupCall, GroupCoordinator, GroupCursor, GroupReply, GroupSubscription, MemberState,
-    OFFSETS_TOPIC, Position, Progress,
-};
-use crate::metadata::image::{MetadataImage, Topic};
+use crate::forward::LeaderWait;
 use crate::subscription::{FetchLimits, Fetched, OffsetReset, ReadBound, StartPosition, Subscription};
 
 /// The longest wait of a poll while one of its partitions has no leader.
@@ -378,14 +378,6 @@ impl Gateway {
                 .begin_by_offsets(),
             is_whole,
         ))
-    }
-}
-
-impl GroupSubscription {
-    /// The topics that exist now.
-    fn topics_in<'i>(&self, image: &'i MetadataImage) -> impl Iterator<Item = &'i Arc<Topic>> + use<'i> {
-        let ids: BTreeSet<TopicId> = self.topic_ids(image);
-        image.topics.values().filter(move |topic| ids.contains(&topic.id))
     }
 }
 

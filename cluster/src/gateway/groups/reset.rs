@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tidegate_machines::groups::OffsetCommit;
+use tidegate_model::error::{CommitError, Error};
 use tidegate_types::{GroupId, Offset, TopicName, TopicPartition};
 
-use crate::error::{CommitError, Error};
 use crate::gateway::Gateway;
 use crate::gateway::topics::violation;
-use crate::groups::OffsetCommit;
 use crate::subscription::{OffsetReset, ReadBound, StartPosition, resolve};
 
 /// Partitions of one reset. Their offsets are written as one batch.

@@ -4,14 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::Bytes;
+use tidegate_machines::groups::{
+    CursorPosition, GroupCall, GroupCursor, GroupReply, OffsetCommit, TransactionalOffsets,
+};
+use tidegate_model::error::{CommitError, Error};
+use tidegate_model::log_state::{LogState, LogStates, PartitionRef};
 use tidegate_types::{GroupId, MemberId, Offset, ProducerEpoch, StoredBatches, TopicName, TopicPartition};
 
 use super::unexpected;
-use crate::error::{CommitError, Error};
-use crate::forward::{LogState, LogStates, PartitionRef};
 use crate::gateway::topics::violation;
 use crate::gateway::{Gateway, Work};
-use crate::groups::{CursorPosition, GroupCall, GroupCursor, GroupReply, OffsetCommit, TransactionalOffsets};
 
 /// The offsets of one step. They have to fit into one batch.
 const OFFSETS_MAX: usize = 10_000;

@@ -1,11 +1,11 @@
 //! Why a produce failed.
 
+use tidegate_model::error::Error;
 use tidegate_types::{BatchError, ErrorCode, PartitionIndex};
 
 use super::response::RecordPlacement;
 use super::topic_rules::RecordErrors;
 use crate::append::AppendReceipt;
-use crate::error::Error;
 
 /// Why a produce failed. Unless the variant says otherwise, nothing was written.
 #[derive(Debug, Clone, thiserror::Error)]

@@ -6,6 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use tidegate_model::error::Error;
+use tidegate_model::metadata::image::{MetadataImage, Topic};
+use tidegate_model::passes::TransactionPass;
+use tidegate_model::security::Operation;
 use tidegate_types::producer_id::{NUMBERS_MAX, number_of};
 use tidegate_types::{BatchError, BatchHeader, Codec, Offset, PartitionIndex, RecordBatch, StoredBatch};
 use tokio::time::{Instant, timeout_at};
@@ -14,14 +18,10 @@ use super::error::ProduceError;
 use super::stored_batches::refused;
 use super::topic_rules::{RecordErrors, TopicRules};
 use crate::append::{Acks, AppendReceipt, Payload, PendingAppend};
-use crate::error::Error;
 use crate::gateway::Gateway;
 use crate::gateway::cpu::Work;
 use crate::gateway::topics::restore::check_restored;
 use crate::idempotence::check_assigned;
-use crate::metadata::image::{MetadataImage, Topic};
-use crate::passes::TransactionPass;
-use crate::security::Operation;
 
 /// After this time of unpacking, other callers get the core.
 const TURN: Duration = Duration::from_millis(20);

@@ -19,6 +19,10 @@ pub(super) mod topic_rules;
 
 use std::sync::Arc;
 
+use tidegate_model::error::Error;
+use tidegate_model::log_state::PartitionRef;
+use tidegate_model::metadata::image::Topic;
+use tidegate_model::security::{AccessError, Identity, Operation};
 use tidegate_types::limits::BATCH_HEADER_BYTES;
 use tidegate_types::record::Header;
 use tidegate_types::{
@@ -37,12 +41,9 @@ use super::Gateway;
 use super::topics::restore::check_restored;
 use super::topics::violation;
 use crate::append::{Acks, BatchStamps, Payload};
-use crate::error::Error;
-use crate::forward::{PartitionRef, Slot};
+use crate::forward::Slot;
 use crate::idempotence::{KeyScope, stamp_of_key};
-use crate::metadata::image::Topic;
 use crate::partition::Partition;
-use crate::security::{AccessError, Identity, Operation};
 
 /// A produce whose records are being read. Nothing is written before [`Produce::submit`].
 #[derive(Debug)]

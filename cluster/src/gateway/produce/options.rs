@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
+use tidegate_model::error::Error;
+use tidegate_model::metadata::image::Topic;
+use tidegate_model::security::Operation;
 use tidegate_types::{Offset, PartitionIndex};
 
 use super::request_identity::RequestIdentity;
 use crate::append::Acks;
-use crate::error::Error;
 use crate::gateway::Gateway;
 use crate::idempotence::{KeyScope, stamp_of_key};
-use crate::metadata::image::Topic;
-use crate::security::Operation;
 
 /// What applies to all records of a produce.
 #[derive(Debug, Clone, Default)]

@@ -1,10 +1,10 @@
 //! Chooses the partition of each record of a request.
 
+use tidegate_model::metadata::image::Topic;
 use tidegate_types::{PartitionIndex, partitioner};
 
 use super::topic_rules::{NewRecord, RecordError, RecordField, RecordRule};
 use crate::gateway::Gateway;
-use crate::metadata::image::Topic;
 
 /// The partitions of one request's records.
 #[derive(Debug)]

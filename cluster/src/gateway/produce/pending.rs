@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use tidegate_model::error::{Error, TransactionError};
+use tidegate_model::log_state::PartitionRef;
 use tidegate_types::PartitionIndex;
 use tokio::time::{Instant, timeout_at};
 
@@ -12,8 +14,7 @@ use super::error::{PartialWrite, ProduceError};
 use super::response::{PartitionResult, ProduceResponse, RecordPlacement};
 use crate::append::{Acks, AppendReceipt, BatchStamps, PendingAppend};
 use crate::broker::Broker;
-use crate::error::{Error, TransactionError};
-use crate::forward::{PartitionCall, PartitionRef};
+use crate::forward::PartitionCall;
 
 /// A produce that has been submitted. Its writes run to their end whether or not the result is awaited.
 #[derive(Debug)]

@@ -2,13 +2,14 @@
 
 use std::borrow::Cow;
 
-use crate::error::Error;
+use tidegate_model::error::Error;
+use tidegate_model::metadata::command::Command;
+use tidegate_model::metadata::image::{owner_and_name, stored_name};
+use tidegate_model::security::principal::Principal;
+use tidegate_model::security::{AccessError, Operation, QuotaKind, Resource};
+
 use crate::gateway::Gateway;
 use crate::idempotence::ProducerIdentity;
-use crate::metadata::command::Command;
-use crate::metadata::image::{owner_and_name, stored_name};
-use crate::security::principal::Principal;
-use crate::security::{AccessError, Operation, QuotaKind, Resource};
 
 /// A bound producer name. It lacks the producer id, because that is a secret of the owner.
 #[derive(Debug, Clone, PartialEq, Eq)]

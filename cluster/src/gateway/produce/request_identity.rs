@@ -1,8 +1,8 @@
 //! How a retry of a request is recognised.
 
+use tidegate_model::error::Error;
 use tidegate_types::{PartitionIndex, ProducerStamp};
 
-use crate::error::Error;
 use crate::gateway::Gateway;
 use crate::idempotence::{ContentHash, KeyScope, partition_of_stamp, stamp_of_key, stamp_of_name};
 

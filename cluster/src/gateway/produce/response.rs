@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use tidegate_model::error::Error;
+use tidegate_model::metadata::image::Topic;
 use tidegate_storage::Isolation;
 use tidegate_types::{BatchError, PartitionIndex, StoredBatches};
 
 use crate::append::{AppendReceipt, DuplicateStatus};
-use crate::error::Error;
 use crate::gateway::Gateway;
 use crate::gateway::cpu::Work;
-use crate::metadata::image::Topic;
 use crate::subscription::{FetchLimits, OffsetReset, StartPosition};
 
 /// Where the records of a request are.

@@ -1,6 +1,7 @@
 //! Producing stored batches: a producer's own, and copies that keep their offsets, as for a restore.
 
 use bytes::Bytes;
+use tidegate_model::error::Error;
 use tidegate_types::batch::chain_copies;
 use tidegate_types::record::Record;
 use tidegate_types::{BatchError, Limits, Offset, ProducerStamp, RecordBatch, StoredBatch};
@@ -9,7 +10,6 @@ use super::Produce;
 use super::error::ProduceError;
 use super::request_identity::RequestIdentity;
 use super::topic_rules::{RecordError, RecordErrors, RecordField, RecordRule};
-use crate::error::Error;
 use crate::idempotence::{check_assigned, stamp_of_key};
 
 impl Produce<'_> {

@@ -5,22 +5,22 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_machines::coordinator::StateMachine as _;
+use tidegate_machines::queues::QueueCoordinator;
+use tidegate_model::error::{Error, QueueError};
+use tidegate_model::metadata::command::{Command, CommandRejection};
+use tidegate_model::metadata::image::MetadataImage;
+use tidegate_model::metadata::queue::{QueueDefinition, QueueId, QueueSettings, RunsAs, SigningKey, Start};
+use tidegate_model::security::principal::Principal;
+use tidegate_model::security::{Operation, Resource};
 use tidegate_types::limits::BATCH_BYTES_MAX;
 use tidegate_types::{ErrorCode, GroupId, TopicId, TopicName};
 use uuid::Uuid;
 
 use super::settings::{QueueChange, QueueStart, differences};
-use crate::coordinator::StateMachine as _;
-use crate::error::{Error, QueueError};
 use crate::expression::Expression;
 use crate::gateway::topics::violation;
 use crate::gateway::{Gateway, NewTopic, Work};
-use crate::metadata::command::{Command, CommandRejection};
-use crate::metadata::image::MetadataImage;
-use crate::metadata::queue::{QueueDefinition, QueueId, QueueSettings, RunsAs, SigningKey, Start};
-use crate::queues::host::QueueCoordinator;
-use crate::security::principal::Principal;
-use crate::security::{Operation, Resource};
 
 /// The attempts of a change that other changes overtake.
 const ATTEMPTS_MAX: usize = 10;

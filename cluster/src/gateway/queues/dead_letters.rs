@@ -11,6 +11,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_machines::queues::calls::{Burials, LossReport, QueueCall, Reply};
+use tidegate_model::error::Error;
+use tidegate_model::metadata::image::Topic;
+use tidegate_model::metadata::queue::{QueueDefinition, QueueId};
+use tidegate_model::queues::{Address, DeadLetter, DeadReason, End, Loss, SourceIndex};
+use tidegate_model::security::{Operation, Resource};
 use tidegate_types::record::Header;
 use tidegate_types::record::schedule::{self, Schedule};
 use tidegate_types::{Encoding, Limits, PartitionIndex, Record, TopicName};
@@ -18,13 +24,8 @@ use tokio::time::sleep;
 
 use super::duties::{ERROR_PAUSE, StallReport, WORK_WAIT};
 use super::read::{QueueRecord, Reader, header};
-use crate::error::Error;
+use crate::StallCause;
 use crate::gateway::{Gateway, NewRecord, PendingProduce, ProduceError, ProduceOptions, RequestIdentity};
-use crate::metadata::image::Topic;
-use crate::metadata::queue::{QueueDefinition, QueueId};
-use crate::queues::host::calls::{Burials, LossReport, QueueCall, Reply};
-use crate::queues::{Address, DeadLetter, DeadReason, End, Loss, SourceIndex, StallCause};
-use crate::security::{Operation, Resource};
 
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A round ends after so many bytes, which the queue of a partition takes.

@@ -6,6 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use tidegate_machines::queues::calls::{Call, Description, QueueCall, Reply, SourceRef, SourceRefs, Summary};
+use tidegate_model::error::Error;
+use tidegate_model::log_state::{LogState, LogStates};
+use tidegate_model::metadata::queue::{Order, QueueDefinition};
+use tidegate_model::queues::{Address, Counts, OpenRecord, RecordState, Totals};
 use tidegate_types::record::schedule::Schedule;
 use tidegate_types::{GroupId, Offset, TopicPartition};
 use tokio::time::{Instant, timeout_at};
@@ -14,13 +19,10 @@ use super::read::{QueueRecord, Reader};
 use super::settings::within;
 use super::{key_hash, unexpected};
 use crate::admission::Permit;
-use crate::error::Error;
-use crate::forward::{LeaderWait, LogState, LogStates};
+use crate::forward::LeaderWait;
 use crate::gateway::Gateway;
 use crate::gateway::topics::violation;
-use crate::metadata::queue::{Order, QueueDefinition};
-use crate::queues::host::calls::{Call, Description, QueueCall, Reply, SourceRef, SourceRefs, Summary};
-use crate::queues::{Address, Counts, OpenRecord, PushStatus, RecordState, ShareMember, Stall, StallCause, Totals};
+use crate::{PushStatus, ShareMember, Stall, StallCause};
 
 /// How long a list waits for the coordinators, and a description for the records that it shows.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(2);

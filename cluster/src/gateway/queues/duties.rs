@@ -6,18 +6,19 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use tidegate_machines::queues::calls::{Call, QueueCall, Reply};
+use tidegate_model::error::Error;
+use tidegate_model::metadata::queue::{QueueDefinition, QueueId, QueueSettings, RunsAs};
+use tidegate_model::security::{Identity, Method};
+use tidegate_model::tasks::spawn;
 use tokio::time::{interval, sleep};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
 use super::settings::QueueChange;
 use crate::coordinator::Recipient;
-use crate::error::Error;
 use crate::gateway::Gateway;
-use crate::metadata::queue::{QueueDefinition, QueueId, QueueSettings, RunsAs};
-use crate::queues::host::calls::{Call, QueueCall, Reply};
-use crate::queues::{PushStatus, StallCause};
-use crate::security::{Identity, Method};
+use crate::{PushStatus, StallCause};
 
 /// How long a task waits in one call for work.
 pub(super) const WORK_WAIT: Duration = Duration::from_secs(10);
@@ -99,7 +100,7 @@ impl Gateway {
                 let version = (queue.id, queue.revision);
                 let guard = before.remove(&version).unwrap_or_else(|| {
                     let stop = CancellationToken::new();
-                    task_of(Arc::clone(queue), stop.clone()).map(|task| tasks.spawn(task));
+                    task_of(Arc::clone(queue), stop.clone()).map(|task| spawn(tasks.track_future(task)));
                     stop.drop_guard()
                 });
                 running.insert(version, guard);

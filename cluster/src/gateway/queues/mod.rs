@@ -24,16 +24,16 @@ pub(super) mod work;
 use std::num::NonZeroU64;
 use std::sync::Arc;
 
+use tidegate_machines::queues::QueueCoordinator;
+use tidegate_machines::queues::calls::{Call, QueueCall, Reply, SourceRefs};
+use tidegate_model::error::{Error, QueueError};
+use tidegate_model::log_state::PartitionRef;
+use tidegate_model::metadata::image::ClusterSecret;
+use tidegate_model::metadata::queue::QueueDefinition;
+use tidegate_model::security::{AccessError, Operation, Resource};
 use tidegate_types::{GroupId, TopicName};
 
 use super::Gateway;
-use crate::error::{Error, QueueError};
-use crate::forward::PartitionRef;
-use crate::metadata::image::ClusterSecret;
-use crate::metadata::queue::QueueDefinition;
-use crate::queues::host::QueueCoordinator;
-use crate::queues::host::calls::{Call, QueueCall, Reply, SourceRefs};
-use crate::security::{AccessError, Operation, Resource};
 
 /// The bit that each derived hash has, so that none is 0.
 const HASH_KIND: i64 = 1 << 62;

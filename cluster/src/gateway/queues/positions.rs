@@ -3,19 +3,20 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use tidegate_machines::queues::calls::{Position, QueueCall, Reply};
+use tidegate_model::error::{Error, QueueError, RangeReason};
+use tidegate_model::log_state::{LogState, PartitionRef};
+use tidegate_model::metadata::image::Topic;
+use tidegate_model::metadata::queue::{QueueDefinition, Start};
+use tidegate_model::queues::DeadLetterChoice;
 use tidegate_types::{GroupId, Offset, PartitionIndex, TopicName, TopicPartition};
 
 use super::settings::{QueueStart, within};
 use super::unexpected;
-use crate::error::{Error, QueueError, RangeReason};
-use crate::forward::{LeaderWait, LogState, PartitionRef};
+use crate::forward::LeaderWait;
 use crate::gateway::Gateway;
 use crate::gateway::topics::restore::check_restored;
 use crate::gateway::topics::violation;
-use crate::metadata::image::Topic;
-use crate::metadata::queue::{QueueDefinition, Start};
-use crate::queues::DeadLetterChoice;
-use crate::queues::host::calls::{Position, QueueCall, Reply};
 use crate::subscription::{OffsetReset, ReadBound, StartPosition, resolve};
 
 /// The ranges of unfinished offsets of a queue, besides one for each partition.

@@ -4,19 +4,21 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
+use tidegate_machines::queues::calls::{SourceRef, SourceRefs};
+use tidegate_model::cursor::LogPosition;
+use tidegate_model::error::Error;
+use tidegate_model::log_state::PartitionRef;
+use tidegate_model::metadata::image::{ClusterSecret, Topic};
+use tidegate_model::metadata::queue::QueueDefinition;
+use tidegate_model::queues::{Address, End, SourceIndex};
 use tidegate_types::record::schedule::decimal;
 use tidegate_types::{ErrorCode, Offset, OwnedRecord, PartitionIndex, Record, Timestamp, TopicName, TopicPartition};
 
 use super::HASH_KIND;
-use crate::cursor::LogPosition;
-use crate::error::Error;
-use crate::forward::{Log, PartitionRef};
+use crate::chunks::Chunk;
+use crate::forward::Log;
 use crate::gateway::topics::restore::check_restored;
 use crate::gateway::{Gateway, Work};
-use crate::metadata::image::{ClusterSecret, Topic};
-use crate::metadata::queue::QueueDefinition;
-use crate::queues::host::calls::{SourceRef, SourceRefs};
-use crate::queues::{Address, Chunk, End, SourceIndex};
 use crate::subscription::LogHandle;
 
 /// The bytes of one read for a worker. Its next records, and those of other workers, are likely among them.

@@ -8,11 +8,11 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use tidegate_model::metadata::image::ClusterSecret;
+use tidegate_model::metadata::queue::QueueId;
+use tidegate_model::queues::Receipt;
 
 use super::HASH_KIND;
-use crate::metadata::image::ClusterSecret;
-use crate::metadata::queue::QueueId;
-use crate::queues::Receipt;
 
 const VERSION: u8 = 1;
 /// The longest receipt has 34 bytes.
@@ -54,7 +54,7 @@ mod tests {
     use tidegate_types::Offset;
 
     use super::*;
-    use crate::queues::{Address, SourceIndex};
+    use tidegate_model::queues::{Address, SourceIndex};
 
     const OWN: Receipts = Receipts { secret: ClusterSecret::new([7; 32]), queue: QueueId(1) };
 

@@ -7,6 +7,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use tidegate_machines::queues::calls::{Findings, PlannedSource, QueueCall, Reply, ScanPlan};
+use tidegate_model::error::Error;
+use tidegate_model::metadata::image::{ClusterSecret, Topic};
+use tidegate_model::metadata::queue::{Order, QueueDefinition, Start};
+use tidegate_model::queues::{DeadReason, Priority, Scan, ScannedRecord, SourceIndex};
 use tidegate_types::record::schedule::Schedule;
 use tidegate_types::{LeaderEpoch, Offset, Record, Timestamp};
 use tokio::time::{Instant, timeout};
@@ -14,16 +19,13 @@ use tokio::time::{Instant, timeout};
 use super::duties::{ERROR_PAUSE, StallReport, WORK_WAIT};
 use super::key_hash;
 use super::read::{end_since, header, text_header};
+use crate::StallCause;
 use crate::admission::Permit;
-use crate::error::Error;
+use crate::chunks::Chunk;
 use crate::expression::Expression;
 use crate::forward::LeaderWait;
 use crate::gateway::{Gateway, Work};
-use crate::metadata::image::{ClusterSecret, Topic};
-use crate::metadata::queue::{Order, QueueDefinition, Start};
 use crate::pools::Pool;
-use crate::queues::host::calls::{Findings, PlannedSource, QueueCall, Reply, ScanPlan};
-use crate::queues::{Chunk, DeadReason, Priority, Scan, ScannedRecord, SourceIndex, StallCause};
 use crate::subscription::{LogChanges, LogHandle};
 
 /// What one round reads, in all sources together.

@@ -7,12 +7,12 @@ use std::ops::RangeInclusive;
 
 use serde_json::{Value, json};
 use siphasher::sip::SipHasher24;
+use tidegate_model::error::{Difference, Error};
+use tidegate_model::metadata::queue::{Backoff, OnExpiry, Order, Push, PushFormat, QueueRules, QueueSettings};
+use tidegate_model::security::principal::Principal;
 use tidegate_types::{GroupId, TopicName};
 
-use crate::error::{Difference, Error};
 use crate::gateway::topics::violation;
-use crate::metadata::queue::{Backoff, OnExpiry, Order, Push, PushFormat, QueueRules, QueueSettings};
-use crate::security::principal::Principal;
 
 /// The length of a lease in ms: up to 12 hours.
 pub(super) const LEASE_MS: RangeInclusive<u32> = 100..=43_200_000;

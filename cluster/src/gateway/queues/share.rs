@@ -2,17 +2,17 @@
 
 use std::collections::BTreeSet;
 
+use tidegate_machines::queues::calls::{Heartbeat, QueueCall, Reply};
+use tidegate_model::error::Error;
+use tidegate_model::metadata::queue::QueueSettings;
+use tidegate_model::security::{Operation, Resource};
 use tidegate_types::group_config::{SHARE_DELIVERIES, SHARE_LEASE};
 use tidegate_types::{GroupId, MemberId, TopicName};
 
 use super::settings::{QueueChange, QueueStart};
 use super::unexpected;
-use crate::error::Error;
+use crate::ShareMember;
 use crate::gateway::Gateway;
-use crate::metadata::queue::QueueSettings;
-use crate::queues::ShareMember;
-use crate::queues::host::calls::{Heartbeat, QueueCall, Reply};
-use crate::security::{Operation, Resource};
 
 /// A sign of life from a share consumer.
 #[derive(Debug, Clone)]

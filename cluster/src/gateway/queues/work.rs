@@ -4,6 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_machines::queues::calls::{Ask, Call, QueueCall, Reply, Settlement, SourceRef, Worked};
+use tidegate_model::error::{Error, QueueError};
+use tidegate_model::log_state::PartitionRef;
+use tidegate_model::metadata::queue::QueueDefinition;
+use tidegate_model::queues::{Delivery, End, Outcome, Receipt, Verdict, shortened};
 use tidegate_types::{GroupId, PartitionIndex, ProducerEpoch, TopicId};
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -14,14 +19,10 @@ use super::settings::{BACKOFF_MS_MAX, LEASE_MS, within};
 use super::{HASH_KIND, unexpected};
 use crate::admission::Permit;
 use crate::coordinator::Recipient;
-use crate::error::{Error, QueueError};
 use crate::expression::Expression;
 use crate::fetch_wait::FetchWait;
-use crate::forward::{PartitionRef, Retry};
+use crate::forward::Retry;
 use crate::gateway::{Gateway, Work};
-use crate::metadata::queue::QueueDefinition;
-use crate::queues::host::calls::{Ask, Call, QueueCall, Reply, Settlement, SourceRef, Worked};
-use crate::queues::{Delivery, End, Outcome, Receipt, Verdict, shortened};
 
 /// The records of one receive, and the verdicts of one request.
 const RECORDS_MAX: usize = 10_000;

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use tidegate_model::error::Error;
+use tidegate_model::metadata::image::Topic;
+use tidegate_model::security::{Operation, Resource};
 use tidegate_storage::Isolation;
 use tidegate_types::{PartitionIndex, TopicPartition};
 
-use crate::error::Error;
 use crate::forward::Log;
 use crate::gateway::Gateway;
 use crate::gateway::topics::restore::check_restored;
-use crate::metadata::image::Topic;
-use crate::security::{Operation, Resource};
 use crate::stored::FileRanges;
 use crate::subscription::{
     FetchError, FetchLimits, Fetched, OffsetAnswer, OffsetQuery, OffsetReset, ReadBound, StartPosition, Subscription,

@@ -3,15 +3,15 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
+use tidegate_model::error::Error;
+use tidegate_model::metadata::history::TopicHistory;
+use tidegate_model::metadata::image::Topic;
 use tidegate_storage::Isolation;
 use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
 
-use crate::error::Error;
 use crate::forward::{Log, Search};
 use crate::gateway::Gateway;
 use crate::gateway::topics::restore::check_restored;
-use crate::metadata::history::TopicHistory;
-use crate::metadata::image::Topic;
 use crate::partition::{Partition, PartitionOffsets};
 use crate::subscription::OffsetQuery;
 

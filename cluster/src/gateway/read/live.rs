@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use tidegate_model::cursor::{ResumedCursor, TopicCursor};
+use tidegate_model::error::Error;
+use tidegate_model::metadata::image::Topic;
 use tidegate_types::{Offset, PartitionIndex, TopicPartition};
 
-use crate::cursor::{ResumedCursor, TopicCursor};
-use crate::error::Error;
 use crate::forward::is_closed_log;
 use crate::gateway::topics::restore::check_restored;
 use crate::gateway::{Gateway, Work};
-use crate::metadata::image::Topic;
 use crate::pools::Pool;
 use crate::subscription::{LatestOffsets, LogHandle};
 

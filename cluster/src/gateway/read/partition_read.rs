@@ -1,10 +1,10 @@
 //! One read of a partition that this node leads. It has records whenever the log has some from its offset on.
 
+use tidegate_model::error::Error;
 use tidegate_storage::Isolation;
 use tidegate_types::{LeaderEpoch, Offset, SequencedBatch};
 
 use super::leader::{LeaderError, LedPartition};
-use crate::error::Error;
 use crate::stored::{FileRanges, ReadRange, find_records};
 
 /// What a reader wants of one partition.

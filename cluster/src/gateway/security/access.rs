@@ -5,23 +5,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use regex_syntax::hir::literal::Extractor;
+use tidegate_machines::groups::compile;
+use tidegate_model::error::Error;
+use tidegate_model::metadata::command::{Command, CommandRejection};
+use tidegate_model::security::logins::{Attempt, FailedLogins, Login};
+use tidegate_model::security::password::{Password, ScramParameters};
+use tidegate_model::security::principal::Principal;
+use tidegate_model::security::{
+    AccessError, AccountChange, AccountRejection, Accounts, CredentialFault, Direction, Identity, InFlight, Operation,
+    QuotaKind, RequestKind, Resource, ResourceType, Revision, Token, TokenKind, TokenSecret,
+};
 use tidegate_types::GroupId;
 use tokio::time::{sleep, timeout};
 
 use crate::caller::{Context, Rights};
-use crate::error::Error;
 use crate::gateway::Gateway;
 use crate::gateway::cpu::Work;
 use crate::gateway::topics::violation;
-use crate::groups::compile;
-use crate::metadata::command::{Command, CommandRejection};
-use crate::security::logins::{Attempt, FailedLogins, Login};
-use crate::security::password::{Password, ScramParameters};
-use crate::security::principal::Principal;
-use crate::security::{
-    AccessError, AccountChange, AccountRejection, Accounts, CredentialFault, Direction, Identity, InFlight, Operation,
-    QuotaKind, RequestKind, Resource, ResourceType, Revision, Token, TokenKind, TokenSecret,
-};
 
 /// A token that is younger than this may come from metadata that this node does not have yet. The time includes the
 /// skew of clocks.

@@ -7,20 +7,20 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidegate_types::Timestamp;
-
-use crate::error::Error;
-use crate::gateway::Gateway;
-use crate::gateway::topics::violation;
-use crate::metadata::command::CommandRejection;
-use crate::security::identity::Subject;
-use crate::security::password::Password;
-use crate::security::principal::Principal;
-use crate::security::{
+use tidegate_model::error::Error;
+use tidegate_model::metadata::command::CommandRejection;
+use tidegate_model::security::identity::Subject;
+use tidegate_model::security::password::Password;
+use tidegate_model::security::principal::Principal;
+use tidegate_model::security::{
     AUDIT_TOPIC, AccessError, AccountChange, AccountRejection, Accounts, Acl, AuditKind, AuditedRequest,
     CredentialFault, Explanation, Identity, Operation, Rate, Resource, Scope, Token, TokenId, TokenKind, TokenSecret,
     User,
 };
+use tidegate_types::Timestamp;
+
+use crate::gateway::Gateway;
+use crate::gateway::topics::violation;
 
 /// The time for using a ticket.
 const TICKET_LIFETIME: Duration = Duration::from_secs(30);

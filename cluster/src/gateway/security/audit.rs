@@ -9,19 +9,19 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use serde::Serialize;
+use tidegate_machines::coordinator::InternalTopic;
+use tidegate_model::error::Error;
+use tidegate_model::metadata::image::Topic;
+use tidegate_model::security::audit::count_dropped;
+use tidegate_model::security::{AUDIT_TOPIC, AuditKind, AuditedCall};
 use tidegate_types::{Encoding, NodeId, PartitionIndex};
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
-use crate::coordinator::InternalTopic;
-use crate::error::Error;
 use crate::gateway::produce::options::ProduceOptions;
 use crate::gateway::produce::request_identity::RequestIdentity;
 use crate::gateway::produce::topic_rules::NewRecord;
 use crate::gateway::{Gateway, PendingProduce, ProduceError};
-use crate::metadata::image::Topic;
-use crate::security::audit::count_dropped;
-use crate::security::{AUDIT_TOPIC, AuditKind, AuditedCall};
 
 pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(1);

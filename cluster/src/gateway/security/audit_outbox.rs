@@ -10,16 +10,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_model::error::Error;
+use tidegate_model::metadata::command::{Command, CommandRejection};
+use tidegate_model::metadata::image::MetadataImage;
+use tidegate_model::security::{AUDIT_TOPIC, AccountChange, AuditEvent, AuditKind, AuditedRequest};
 use tidegate_types::PartitionIndex;
 use tokio::time::sleep;
 use uuid::Uuid;
 
 use super::audit::{RETRY_PAUSE, WRITE_TIMEOUT};
-use crate::error::Error;
 use crate::gateway::Gateway;
-use crate::metadata::command::{Command, CommandRejection};
-use crate::metadata::image::MetadataImage;
-use crate::security::{AUDIT_TOPIC, AccountChange, AuditEvent, AuditKind, AuditedRequest};
 
 /// A round ends after so many events or bytes. Both are below the limits of a partition's queue.
 const ROUND_EVENTS: usize = 500;

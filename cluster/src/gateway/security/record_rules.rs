@@ -9,10 +9,11 @@
 
 use std::sync::Arc;
 
-use crate::error::Error;
+use tidegate_model::error::Error;
+use tidegate_model::security::{AccessError, Identity, Scope};
+
 use crate::gateway::Gateway;
 use crate::peer::message::json;
-use crate::security::{AccessError, Identity, Scope};
 
 impl Gateway {
     /// The caller's identity, if its scope has a rule for records.

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use crate::error::Error;
+use tidegate_machines::groups::Holdings;
+use tidegate_machines::transactions::{Call, OwnerUsage, Reply};
+use tidegate_model::error::Error;
+use tidegate_model::security::principal::Principal;
+use tidegate_model::security::{Operation, Resource};
+
 use crate::gateway::Gateway;
-use crate::groups::Holdings;
 use crate::pools::Pool;
 use crate::replica_manager::ReplicaCounts;
-use crate::security::principal::Principal;
-use crate::security::{Operation, Resource};
-use crate::transactions::{Call, OwnerUsage, Reply};
 
 /// What one owner holds of one pool.
 #[derive(Debug, Clone, PartialEq, Eq)]

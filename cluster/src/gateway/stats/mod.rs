@@ -6,10 +6,10 @@ mod sampling;
 
 use std::sync::atomic::Ordering;
 
+use tidegate_model::metadata::image::Topic;
 use tidegate_types::{Offset, PartitionIndex, TopicId, TopicName};
 
 use super::Gateway;
-use crate::metadata::image::Topic;
 
 /// A topic's traffic and size on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]

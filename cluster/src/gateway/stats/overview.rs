@@ -5,18 +5,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use tidegate_machines::groups::{GroupDescription, GroupSummary};
+use tidegate_model::error::Error;
+use tidegate_model::log_state::LogStates;
+use tidegate_model::metadata::image::Topic;
+use tidegate_model::metadata::recent::RecentChange;
 use tidegate_storage::io::DiskSpace;
 use tidegate_types::{GroupId, NodeId, PartitionIndex, Timestamp, TopicId, TopicName};
 use tokio::time::{Instant, timeout_at};
 
-use crate::error::Error;
 use crate::faults::Availability;
-use crate::forward::{LeaderWait, LogStates};
+use crate::forward::LeaderWait;
 use crate::gateway::Gateway;
 use crate::gateway::groups::lag::{GroupPositions, NextOffsets, STATS_TIMEOUT};
-use crate::groups::{GroupDescription, GroupSummary};
-use crate::metadata::image::Topic;
-use crate::metadata::recent::RecentChange;
 use crate::rates::{GroupPace, GroupReading, GroupView, Rates, Readers, TopicReaders};
 
 /// The numbers of a topic. Partitions that are not open count as empty.

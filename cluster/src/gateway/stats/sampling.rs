@@ -7,14 +7,15 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
+use tidegate_machines::groups::OffsetsByTopic;
+use tidegate_model::log_state::PartitionRef;
+use tidegate_model::metadata::image::NodeState;
 use tidegate_types::{LeaderEpoch, NodeId, Offset, Timestamp};
 use tokio::time::{Instant, sleep};
 
-use crate::forward::{LeaderWait, PartitionRef};
+use crate::forward::LeaderWait;
 use crate::gateway::Gateway;
 use crate::gateway::groups::lag::STATS_TIMEOUT;
-use crate::groups::OffsetsByTopic;
-use crate::metadata::image::NodeState;
 use crate::rates::{Counters, GroupReading, NodeTraffic, Readers, Reading, SAMPLE_INTERVAL};
 
 /// The time that the other nodes get to read their counters. It covers the difference between their clocks.

@@ -8,21 +8,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
+use tidegate_machines::coordinator::InternalTopic;
+use tidegate_machines::metadata::placement::Placement;
+use tidegate_model::error::{Difference, Error, Violation};
+use tidegate_model::log_state::{LogState, LogStates};
+use tidegate_model::metadata::command::{Command, CommandRejection};
+use tidegate_model::metadata::image::{MetadataImage, Topic};
+use tidegate_model::security::principal::Principal;
+use tidegate_model::security::{Operation, Resource};
 use tidegate_types::{NodeId, PartitionIndex, TopicId, TopicName, json_pointer, limits, topic_config};
 use uuid::Uuid;
 
 use super::Gateway;
 use super::description::{EnsureOutcome, NewTopic, PartitionDescription, TopicChange, TopicDescription};
-use crate::coordinator::InternalTopic;
-use crate::error::{Difference, Error, Violation};
 use crate::faults::Availability;
-use crate::forward::{LeaderWait, LogState, LogStates};
-use crate::metadata::command::{Command, CommandRejection};
-use crate::metadata::image::{MetadataImage, Topic};
-use crate::metadata::placement::Placement;
+use crate::forward::LeaderWait;
 use crate::replica_manager::PlannedPartitions;
-use crate::security::principal::Principal;
-use crate::security::{Operation, Resource};
 
 /// The replicas of each new partition, the preferred leader first.
 type Assignments = Vec<Vec<NodeId>>;

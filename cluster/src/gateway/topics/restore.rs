@@ -5,18 +5,19 @@
 
 use std::sync::Arc;
 
+use tidegate_model::error::Error;
+use tidegate_model::log_state::LogState;
+use tidegate_model::metadata::command::Command;
+use tidegate_model::metadata::history::{HistoryChange, SavedHistory, SourceLog, SourcePartition};
+use tidegate_model::metadata::image::Topic;
+use tidegate_model::security::{AccountChange, AccountEntry, Accounts, ImportPart, Operation, Resource};
 use tidegate_types::limits::PARTITIONS_PER_TOPIC_MAX;
 use tidegate_types::{Offset, TopicId};
 
 use super::violation;
-use crate::error::Error;
-use crate::forward::{LeaderWait, LogState};
+use crate::forward::LeaderWait;
 use crate::gateway::Gateway;
 use crate::gateway::description::NewTopic;
-use crate::metadata::command::Command;
-use crate::metadata::history::{HistoryChange, SavedHistory, SourceLog, SourcePartition};
-use crate::metadata::image::Topic;
-use crate::security::{AccountChange, AccountEntry, Accounts, ImportPart, Operation, Resource};
 
 /// Cursors outlast so many restores in a row. A topic with thousands of partitions keeps fewer logs, and fewer epochs.
 const LOGS_MAX: usize = 4;

@@ -3,15 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_model::error::Error;
+use tidegate_model::log_state::PartitionRef;
+use tidegate_model::metadata::image::Topic;
+use tidegate_model::security::Operation;
 use tidegate_types::{Offset, PartitionIndex};
 use tokio::time::timeout;
 
 use super::violation;
-use crate::error::Error;
-use crate::forward::{PartitionCall, PartitionRef};
+use crate::forward::PartitionCall;
 use crate::gateway::Gateway;
-use crate::metadata::image::Topic;
-use crate::security::Operation;
 
 /// How long a trim waits for other trims, and then for the disk.
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -1,14 +1,14 @@
 //! Listing and describing transactions.
 
 use futures_util::future::try_join_all;
+use tidegate_machines::transactions::{Call, Reply, TRANSACTIONS_TOPIC, TransactionDescription};
+use tidegate_model::error::Error;
+use tidegate_model::log_state::PartitionRef;
+use tidegate_model::security::Operation;
 use tidegate_types::{PartitionIndex, TransactionId};
 
 use super::unexpected;
-use crate::error::Error;
-use crate::forward::PartitionRef;
 use crate::gateway::Gateway;
-use crate::security::Operation;
-use crate::transactions::{Call, Reply, TRANSACTIONS_TOPIC, TransactionDescription};
 
 impl Gateway {
     /// The caller's transactions that have not ended, ordered by id, so the oldest first. With `describe` on the

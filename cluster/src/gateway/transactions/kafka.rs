@@ -4,21 +4,22 @@
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
+use tidegate_machines::groups::{GroupCall, GroupReply, OFFSETS_TOPIC, compile};
+use tidegate_machines::transactions::{
+    Call, ClientConnection, KafkaCall, NameDescription, NamedProducer, Reply, Sealed, TRANSACTIONS_TOPIC,
+};
+use tidegate_model::error::{Error, TransactionError};
+use tidegate_model::log_state::PartitionRef;
+use tidegate_model::passes::{KafkaProducer, TransactionPass};
+use tidegate_model::security::{Operation, Resource};
 use tidegate_storage::ProducerDescription;
 use tidegate_types::{GroupId, Offset, Outcome, PartitionIndex, ProducerEpoch, TopicPartition, TransactionalId};
 use tokio::time::timeout;
 
 use super::{BUSY_WAIT, TransactionOptions, unexpected};
-use crate::error::{Error, TransactionError};
-use crate::forward::{PartitionCall, PartitionRef};
+use crate::forward::PartitionCall;
 use crate::gateway::topics::violation;
 use crate::gateway::{Gateway, Work};
-use crate::groups::{GroupCall, GroupReply, OFFSETS_TOPIC, compile};
-use crate::passes::{KafkaProducer, TransactionPass};
-use crate::security::{Operation, Resource};
-use crate::transactions::{
-    Call, ClientConnection, KafkaCall, NameDescription, NamedProducer, Reply, Sealed, TRANSACTIONS_TOPIC,
-};
 
 const PATTERN_BYTES_MAX: usize = 4_096;
 

@@ -13,6 +13,15 @@ pub(super) mod step;
 
 use std::time::Duration;
 
+use tidegate_machines::coordinator::StateMachine as _;
+use tidegate_machines::transactions::{
+    Access, Begin, Call, Ended, NamedProducer, Reply, RequestKey, TRANSACTIONS_TOPIC, TransactionCoordinator, WINDOW,
+};
+use tidegate_model::error::{AbortReason, Error, TransactionError};
+use tidegate_model::log_state::PartitionRef;
+use tidegate_model::metadata::image::Topic;
+use tidegate_model::security::{Operation, Resource};
+use tidegate_model::tasks;
 use tidegate_types::topic_config::Durability;
 use tidegate_types::{ErrorCode, PartitionIndex, SideEffects, Timestamp, TransactionId, TransactionalId};
 use tokio::time::Instant;
@@ -21,15 +30,7 @@ use self::step::{PreparedStep, StepError, TransactionStep, WriteFailure};
 use super::Gateway;
 use super::produce::response::ProduceResponse;
 use super::topics::violation;
-use crate::coordinator::StateMachine as _;
-use crate::error::{AbortReason, Error, TransactionError};
-use crate::forward::PartitionRef;
-use crate::metadata::image::Topic;
 use crate::peer::message::json;
-use crate::security::{Operation, Resource};
-use crate::transactions::{
-    Access, Begin, Call, Ended, NamedProducer, Reply, RequestKey, TRANSACTIONS_TOPIC, TransactionCoordinator, WINDOW,
-};
 
 /// The longest timeout of a transaction without a name.
 const UNNAMED_TIMEOUT_MAX: Duration = Duration::from_secs(60);
@@ -420,7 +421,7 @@ impl Gateway {
 async fn to_its_end<T: Send + 'static>(
     work: impl Future<Output = Result<T, StepError>> + Send + 'static,
 ) -> Result<T, StepError> {
-    tokio::spawn(work).await.unwrap_or_else(|_| Err(Error::WriteTimeout.into()))
+    tasks::run(work).await.unwrap_or_else(|_| Err(Error::WriteTimeout.into()))
 }
 
 /// The error of a request whose transaction cannot commit. It does not matter what has been written.

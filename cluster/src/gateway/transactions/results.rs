@@ -7,11 +7,11 @@
 
 use std::collections::BTreeMap;
 
+use tidegate_model::error::Error;
 use tidegate_types::topic_config::Durability;
 use tidegate_types::{Offset, PartitionIndex, Timestamp};
 
 use crate::append::{AppendReceipt, DuplicateStatus};
-use crate::error::Error;
 use crate::gateway::produce::response::{PartitionResult, ProduceResponse, RecordPlacement};
 
 type Run = (PartitionIndex, Offset, i64, u16);

@@ -4,6 +4,11 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
+use tidegate_machines::groups::OFFSETS_TOPIC;
+use tidegate_machines::transactions::{PARTITIONS_MAX, PlannedBatch, PlannedOffsets, Write, Written};
+use tidegate_model::error::Error;
+use tidegate_model::log_state::PartitionRef;
+use tidegate_model::metadata::image::Topic;
 use tidegate_types::limits::BATCH_HEADER_BYTES;
 use tidegate_types::topic_config::Durability;
 use tidegate_types::{BatchBuilder, GroupId, PartitionIndex, SideEffects, TransactionId};
@@ -11,8 +16,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::admission::Permit;
 use crate::append::{Acks, AppendReceipt, DuplicateStatus, Payload};
-use crate::error::Error;
-use crate::forward::{PartitionRef, Slot};
+use crate::forward::Slot;
 use crate::gateway::Gateway;
 use crate::gateway::groups::transactional::{GroupProgress, PreparedOffsets};
 use crate::gateway::produce::error::ProduceError;
@@ -20,10 +24,7 @@ use crate::gateway::produce::response::{PartitionResult, ProduceResponse};
 use crate::gateway::produce::{CheckedRecords, Produce};
 use crate::gateway::queues::work::PreparedReceipts;
 use crate::gateway::topics::violation;
-use crate::groups::OFFSETS_TOPIC;
 use crate::idempotence::ContentHash;
-use crate::metadata::image::Topic;
-use crate::transactions::{PARTITIONS_MAX, PlannedBatch, PlannedOffsets, Write, Written};
 
 /// A step whose parts are being read. [`Gateway::execute`] or [`Gateway::write_step`] writes it.
 #[derive(Debug)]

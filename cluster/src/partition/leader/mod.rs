@@ -11,6 +11,9 @@ mod transactions;
 
 use std::collections::VecDeque;
 
+use tidegate_model::error::Error;
+use tidegate_model::marker::Marker;
+use tidegate_model::metadata::image::BoundEpochs;
 use tidegate_storage::PartitionLog;
 use tidegate_storage::producer_state::{PlannedState, SharedIdempotencyKeys};
 use tidegate_types::topic_config::Durability;
@@ -22,10 +25,8 @@ use super::replication::high_watermark::{HighWatermark, PartitionOffsets};
 use super::replication::in_sync::{Proposal, Review};
 use super::role::{Assignment, ReplicaProgress, RoleChange};
 use super::write_batch::WriteBatch;
-use crate::append::{Acks, Append, AppendReceipt, AppendReply, DuplicateStatus, Marker, Payload};
-use crate::error::Error;
+use crate::append::{Acks, Append, AppendReceipt, AppendReply, DuplicateStatus, Payload};
 use crate::idempotence::{Decision, FirstSequences, ReorderBuffer, decide};
-use crate::metadata::image::BoundEpochs;
 
 /// What the decisions depend on besides the log.
 #[derive(Debug, Clone, Copy)]

@@ -1,13 +1,14 @@
 //! The leader's rules for batches of transactions, for markers, and for conditions. Each gets the producers as they are
 //! after all earlier appends.
 
+use tidegate_model::error::{Error, TransactionError};
+use tidegate_model::marker::Marker;
+use tidegate_model::passes::TransactionPass;
 use tidegate_storage::DuplicateCheck;
 use tidegate_storage::producer_state::PlannedState;
 use tidegate_types::{LeaderEpoch, Offset, ProducerStamp, RecordBatch};
 
-use crate::append::{Append, Marker, Payload};
-use crate::error::{Error, TransactionError};
-use crate::passes::TransactionPass;
+use crate::append::{Append, Payload};
 
 /// Checks an append that is no duplicate.
 pub(super) fn check(

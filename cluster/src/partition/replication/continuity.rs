@@ -7,10 +7,9 @@
 
 use std::time::Duration;
 
+use tidegate_model::metadata::history::Tombstone;
 use tidegate_types::{BatchHeader, LeaderEpoch, Offset};
 use tokio::time::Instant;
-
-use crate::metadata::history::Tombstone;
 
 /// How long a replica can be sure that it gets the tombstones of all its values. After a start it cannot.
 #[derive(Debug, Default)]

@@ -17,6 +17,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use tidegate_model::error::Error;
+use tidegate_model::metadata::evidence::LogTip;
+use tidegate_model::tasks::spawn;
 use tidegate_storage::PartitionLog;
 use tidegate_types::batch::StoredBatches;
 use tidegate_types::topic_config::Durability;
@@ -26,9 +29,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::continuity::lacks_records;
 use super::kept_records::{LastEpochs, count_truncation};
 use super::link::{Interrupted, Link, Received, Turn};
-use crate::error::Error;
 use crate::faults::FaultKind;
-use crate::metadata::evidence::LogTip;
 use crate::partition::mailbox::{Message, SyncedAppend};
 use crate::partition::role::{Assignment, ReplicaProgress, RoleChange};
 use crate::partition::{LatestRole, Partition, PartitionOffsets};
@@ -104,7 +105,7 @@ impl Partition {
         let role = assignment.role;
         let mut offsets = self.watch();
         let task = (earlier.is_some() || follower.is_some()).then(|| {
-            AbortOnDropHandle::new(tokio::spawn(async move {
+            AbortOnDropHandle::new(spawn(async move {
                 // An error means that the partition is closed.
                 let _ = offsets.wait_for(|now| !role.is_later_than(now.role)).await;
                 drop(earlier);

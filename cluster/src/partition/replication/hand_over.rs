@@ -8,11 +8,11 @@
 
 use std::time::Duration;
 
+use tidegate_model::error::Error;
 use tidegate_types::{LeaderEpoch, NodeId};
 use tokio::time::Instant;
 
 use super::high_watermark::PartitionOffsets;
-use crate::error::Error;
 use crate::partition::role::{Assignment, RoleChange};
 
 /// The longest time for which a role is put off. The followers may have to copy an append of 32 MiB, which takes 2.7 s

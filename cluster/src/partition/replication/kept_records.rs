@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_model::metadata::evidence::LogTip;
+use tidegate_model::metadata::history::Tombstone;
 use tidegate_types::{LeaderEpoch, Offset, TopicPartition};
 use tokio::time::Instant;
 
 use super::continuity::Fetch;
-use crate::metadata::evidence::LogTip;
-use crate::metadata::history::Tombstone;
 use crate::partition::Partition;
 
 /// The last epochs in a follower's list. No batch can confirm an epoch without records, so such an entry may be wrong.

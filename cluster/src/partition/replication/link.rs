@@ -11,12 +11,13 @@ use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
+use tidegate_model::metadata::image::VersionedImage;
+use tidegate_model::tasks::spawn;
 use tidegate_types::{NodeId, TopicPartition};
 use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::metadata::image::VersionedImage;
 use crate::peer::Transport;
 use crate::peer::client::{CallError, PeerClient};
 use crate::peer::message::{self, Kind, NodeIdentity, json};
@@ -132,7 +133,7 @@ impl Links {
     pub(super) fn to(&self, leader: NodeId) -> Link {
         let start = || {
             let (sender, calls) = mpsc::channel(EXCHANGE_CALLS_MAX);
-            let task = tokio::spawn(self.shared.clone().run(leader, calls));
+            let task = spawn(self.shared.clone().run(leader, calls));
             OpenLink { link: Link(sender), _task: AbortOnDropHandle::new(task) }
         };
         self.links.lock().entry(leader).or_insert_with(start).link.clone()

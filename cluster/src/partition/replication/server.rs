@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use tidegate_model::error::Error;
 use tidegate_types::topic_config::Durability;
 use tidegate_types::{LeaderEpoch, Offset};
 use tokio::time::timeout;
 
-use crate::error::Error;
 use crate::partition::mailbox::Message;
 use crate::partition::role::{FollowerReport, OnlineNode, ReplicaProgress, RoleChange};
 use crate::partition::{Partition, PartitionOffsets};

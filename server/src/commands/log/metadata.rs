@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use serde_json::json;
 use tidegate_cli::{Failure, Invocation};
-use tidegate_cluster::metadata::image::ClusterSecret;
 use tidegate_controller::rebuild::{CONFIG, rebuild};
+use tidegate_model::metadata::image::ClusterSecret;
 use tidegate_storage::inspect::{FoundTopic, LostMetadata};
 use tidegate_storage::io::RealIo;
 use tidegate_storage::kv::KvStore;

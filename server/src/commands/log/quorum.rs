@@ -4,8 +4,8 @@ use std::path::Path;
 
 use serde_json::json;
 use tidegate_cli::{Failure, Invocation};
-use tidegate_cluster::metadata::quorum::QuorumError;
 use tidegate_controller::quorum::sole_voter::Plan;
+use tidegate_model::metadata::quorum::QuorumError;
 use tidegate_storage::inspect::open_metadata;
 use tidegate_storage::io::RealIo;
 use tidegate_types::TopicPartition;

@@ -10,7 +10,7 @@ use tidegate_types::batch::StoredBatches;
 use tidegate_types::topic_config::Durability;
 use tidegate_types::{
     BatchBuilder, Encoding, ErrorCode, LeaderEpoch, Limits, NodeId, PartitionIndex, RecordSetBuilder, Timestamp,
-    TopicConfig, TopicId, TopicName, TopicPartition,
+    TopicConfig, TopicId, TopicName, TopicPartition, test_volume,
 };
 use uuid::Uuid;
 
@@ -224,7 +224,8 @@ fn a_crash_at_every_step_leaves_a_prefix_with_every_acknowledged_batch() {
         let io: Arc<dyn Io> = Arc::new(whole.clone());
         let (acknowledged, _) = play(&io, &scripted(), &config);
         assert!(acknowledged > Offset::ZERO);
-        let crashes = [Crash::LoseAll, Crash::KeepAll, Crash::Kill].into_iter().chain((0..40).map(Crash::Random));
+        let crashes =
+            [Crash::LoseAll, Crash::KeepAll, Crash::Kill].into_iter().chain((0..test_volume(8, 40)).map(Crash::Random));
         for crash in crashes {
             for cut in 0..=whole.steps() {
                 crash_at(&scripted(), cut, crash, &config);

@@ -4,9 +4,7 @@
 
 mod chaos;
 mod churn;
-mod controller;
 mod faults;
-mod faulty_node;
 mod settings;
 
 use std::process::ExitCode;
@@ -16,10 +14,8 @@ fn main() -> anyhow::Result<ExitCode> {
     let has_passed = match arguments.next().as_deref() {
         Some("chaos") => chaos::run()?,
         Some("churn") => churn::run()?,
-        Some("controller") => controller::run().map(|()| true)?,
         Some("faults") => faults::run(arguments.collect()).map(|()| true)?,
-        Some("faulty-node") => faulty_node::run().map(|()| true)?,
-        _ => anyhow::bail!("usage: harness chaos | churn | controller | faults [RUN]… | faulty-node"),
+        _ => anyhow::bail!("usage: harness chaos | churn | faults [RUN]…"),
     };
     Ok(if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

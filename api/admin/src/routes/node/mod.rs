@@ -3,11 +3,12 @@
 pub(crate) mod console;
 pub(crate) mod docs;
 mod limits;
+mod metrics;
 mod stats;
 
 use tidegate_api::state::ApiState;
 use utoipa_axum::router::OpenApiRouter;
 
 pub(super) fn router() -> OpenApiRouter<ApiState> {
-    OpenApiRouter::new().merge(docs::router()).merge(stats::router()).merge(limits::router())
+    OpenApiRouter::new().merge(docs::router()).merge(stats::router()).merge(limits::router()).merge(metrics::router())
 }

@@ -13,7 +13,7 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::routes::groups::state_name;
+use crate::routes::groups::admin::state_name;
 
 const TOPICS_LISTED: usize = 10;
 

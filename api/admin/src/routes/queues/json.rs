@@ -3,9 +3,10 @@
 use serde::{Deserialize, Serialize};
 use tidegate_api::error::ApiError;
 use tidegate_api::push::origin_of;
-use tidegate_cluster::queues::{End, OnExpiry, Order, Push, PushAttempt, PushFormat, QueueDefinition, QueueSettings};
-use tidegate_cluster::security::{Operation, Resource};
+use tidegate_cluster::PushAttempt;
 use tidegate_cluster::{Gateway, PeekedRecord, Principal, QueueChange, QueueDescription, QueueFigures, QueueStart};
+use tidegate_model::queues::{End, OnExpiry, Order, Push, PushFormat, QueueDefinition, QueueSettings};
+use tidegate_model::security::{Operation, Resource};
 use tidegate_types::{Timestamp, TopicName};
 use utoipa::ToSchema;
 
@@ -360,7 +361,7 @@ struct QueueKey {
     records: usize,
     /// The state of the first one.
     #[schema(value_type = String)]
-    state: tidegate_cluster::queues::RecordState,
+    state: tidegate_model::queues::RecordState,
     /// How often that has failed.
     failures: u32,
     /// What a worker has said last.

@@ -11,8 +11,8 @@ use tidegate_api::request::paging::{end_page, read_limit, wrong_page_token};
 use tidegate_api::request::{Json, NoParameters, Query, require_range};
 use tidegate_api::response::json::JsonBody;
 use tidegate_api::state::ApiState;
-use tidegate_cluster::security::acl::{ANY_NAME, AclFault};
-use tidegate_cluster::security::{
+use tidegate_model::security::acl::{ANY_NAME, AclFault};
+use tidegate_model::security::{
     self, Explanation, Identity, Method, NamePattern, Operation, PatternType, Permission, Resource, ResourceType,
     Template, Verdict,
 };

@@ -6,7 +6,7 @@ use tidegate_api::request::Query;
 use tidegate_api::request::paging::read_limit;
 use tidegate_api::response::json::JsonBody;
 use tidegate_api::state::ApiState;
-use tidegate_cluster::security::FailedLogins;
+use tidegate_model::security::FailedLogins;
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;

@@ -8,8 +8,8 @@ use serde::Deserialize;
 use tidegate_api::error::ApiError;
 use tidegate_api::request::require_range;
 use tidegate_cluster::expression::Expression;
-use tidegate_cluster::security::{self, NamePattern, Operation};
 use tidegate_cluster::{NewToken, Principal};
+use tidegate_model::security::{self, NamePattern, Operation};
 use tidegate_types::{GroupId, Offset, TopicName};
 use utoipa::ToSchema;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 
 use serde::Serialize;
-use tidegate_cluster::security::{self, NamePattern, Operation, Token, TokenKind, TokenSecret};
+use tidegate_model::security::{self, NamePattern, Operation, Token, TokenKind, TokenSecret};
 use utoipa::ToSchema;
 
 /// One name, or all names with a prefix. Exactly one field is given. No character has a special meaning.

@@ -1,6 +1,7 @@
 //! Creating, listing, describing, changing and deleting topics.
 
 pub(super) mod json;
+mod offsets;
 mod restore;
 mod trim;
 
@@ -30,6 +31,7 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
         .routes(routes!(get_topic, ensure_topic, alter_topic, delete_topic))
         .merge(trim::router())
         .merge(restore::router())
+        .merge(offsets::router())
 }
 
 /// Create a topic

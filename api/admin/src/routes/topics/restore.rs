@@ -10,7 +10,7 @@ use tidegate_api::request::{Json, NoParameters, Query, TopicPath, Unaudited};
 use tidegate_api::response::json::JsonBody;
 use tidegate_api::state::ApiState;
 use tidegate_cluster::NewTopic;
-use tidegate_cluster::metadata::history::{EpochEnd, Removed, SavedHistory, SourceLog, SourcePartition};
+use tidegate_model::metadata::history::{EpochEnd, Removed, SavedHistory, SourceLog, SourcePartition};
 use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;

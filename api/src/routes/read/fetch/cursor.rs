@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use tidegate_cluster::metadata::history::TopicHistory;
 use tidegate_cluster::{Gateway, LogHandle, OffsetReset, Topic};
+use tidegate_model::metadata::history::TopicHistory;
 use tidegate_types::{ErrorCode, Offset, PartitionIndex};
 
 use crate::error::ApiError;

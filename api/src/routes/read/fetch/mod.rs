@@ -14,10 +14,10 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use tidegate_cluster::error::RangeReason;
 use tidegate_cluster::{
     Error, FetchLimits, FetchRequest, Fetched, Gateway, Isolation, OffsetReset, ReadBound, StartPosition, Topic, Work,
 };
+use tidegate_model::error::RangeReason;
 use tidegate_types::{Encoding, ErrorCode, LeaderEpoch, Offset, PartitionIndex};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -75,7 +75,7 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
         (status = 304, description = "The page matches `If-None-Match`"),
     )
 )]
-async fn fetch_records(
+pub(crate) async fn fetch_records(
     state: ApiState,
     path: PartitionPath,
     Query(query): Query<FetchQuery>,
@@ -224,7 +224,7 @@ async fn fetch_value(
         (status = 304, description = "The batches match `If-None-Match`"),
     )
 )]
-async fn fetch_batches(
+pub(crate) async fn fetch_batches(
     state: ApiState,
     path: PartitionPath,
     Query(query): Query<FetchBatchesQuery>,

@@ -13,7 +13,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::page::poll_after_ms;
-use super::query::{End, IsolationName, MAX_BYTES_DEFAULT, MAX_RECORDS_DEFAULT, RESETS, parse_reset};
+use super::query::{IsolationName, MAX_BYTES_DEFAULT, MAX_RECORDS_DEFAULT, RESETS, parse_reset};
 use crate::error::ApiError;
 use crate::filter::{Filter, with_filter_fields};
 use crate::records::schemas::FetchedRecord;
@@ -22,6 +22,7 @@ use crate::records::write_page::PageLimits;
 use crate::request::{Json, NoParameters, Query, require_range};
 use crate::response::page;
 use crate::schemas::groups::{PartitionPosition, parse_partition};
+use crate::schemas::offsets::End;
 use crate::state::ApiState;
 
 /// Partitions that a request can name.

@@ -12,16 +12,7 @@ use crate::filter::with_filter_fields;
 use crate::records::write_json::{ValueFormat, ValueShape};
 use crate::records::write_page::PageLimits;
 use crate::request::require_range;
-
-/// The beginning or the end of a partition.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum End {
-    /// The earliest record.
-    Earliest,
-    /// The last stable offset: only new records follow.
-    Latest,
-}
+use crate::schemas::offsets::End;
 
 impl From<End> for StartPosition {
     fn from(end: End) -> Self {
@@ -59,7 +50,7 @@ with_filter_fields! {
     #[derive(Debug, Default, Deserialize, IntoParams)]
     #[into_params(parameter_in = Query)]
     #[serde(default)]
-    pub(super) struct FetchQuery {
+    pub(crate) struct FetchQuery {
         /// Begin at this offset.
         #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
         offset: Option<u64>,
@@ -111,7 +102,7 @@ with_filter_fields! {
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
-pub(super) struct FetchBatchesQuery {
+pub(crate) struct FetchBatchesQuery {
     /// Begin with the batch that contains this offset.
     #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     offset: Option<u64>,

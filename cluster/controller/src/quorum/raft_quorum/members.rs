@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::ChangeMembers;
 use openraft::error::{ClientWriteError, RaftError};
-use tidegate_cluster::metadata::quorum::{QuorumError, QuorumMember, QuorumMembership};
 use tidegate_cluster::peer::client::PeerClient;
 use tidegate_cluster::peer::message::NodeIdentity;
+use tidegate_model::metadata::quorum::{QuorumError, QuorumMember, QuorumMembership};
 use tidegate_types::NodeId;
 
 use super::{RaftQuorum, stopped};

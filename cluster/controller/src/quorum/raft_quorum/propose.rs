@@ -8,9 +8,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::error::RaftError;
 use serde::{Deserialize, Serialize};
-use tidegate_cluster::metadata::command::{Command, CommandResult};
-use tidegate_cluster::metadata::quorum::QuorumError;
 use tidegate_cluster::peer::message::{Kind, PeerError, PeerRequest, json, parse};
+use tidegate_model::metadata::command::{Command, CommandResult};
+use tidegate_model::metadata::quorum::QuorumError;
 use tidegate_types::NodeId;
 use tokio::time::{Instant, timeout, timeout_at};
 

@@ -1,13 +1,13 @@
 //! Brokers on simulated disks with one topic, and the steps that scripts are made of. A step returns when its effect
 //! has occurred.
 
+use tidegate_model::metadata::image::PartitionState;
 use tidegate_types::{Encoding, LeaderEpoch, ProducerStamp, RecordSetBuilder};
 
 use super::super::quorum::{Member, SharedMetadata};
 use super::super::*;
 use super::world::{A, Network, Way, id};
 use crate::append::{Payload, PendingAppend};
-use crate::metadata::image::PartitionState;
 use crate::partition::{Partition, PartitionOffsets, RoleChange};
 use crate::{ProduceOptions, RequestIdentity};
 

@@ -1,13 +1,13 @@
 //! The host of state machines, with a counter as its machine.
 
+use tidegate_machines::coordinator::wire::{Reader, WireError};
+use tidegate_machines::coordinator::{Answer, InternalTopic, StateMachine, Step};
+use tidegate_model::log_state::PartitionRef;
 use tidegate_types::{BatchHeader, Record};
 
 use super::super::*;
 use super::cluster::{Cluster, FIRST, until};
 use super::world::{A, B};
-use crate::coordinator::wire::{Reader, WireError};
-use crate::coordinator::{Answer, InternalTopic, StateMachine, Step};
-use crate::forward::PartitionRef;
 
 /// A call adds a number, and returns the sum. A call without a number returns when the counter is dropped.
 #[derive(Default)]
@@ -16,14 +16,20 @@ struct Counter {
     alive: watch::Sender<()>,
 }
 
+#[derive(Clone, serde::Serialize, serde::Deserialize)]
+struct Add(Option<i64>);
+
+#[derive(Debug, PartialEq, serde::Serialize, serde::Deserialize)]
+struct Sum(i64);
+
+tidegate_machines::json_messages!(Add, Sum);
+
 impl StateMachine for Counter {
     const TOPIC: InternalTopic = InternalTopic { name: "t", partitions: 1, config: &[] };
-    // These tests call only the node that leads.
-    const KIND: Kind = Kind::Group;
     const QUEUE: &'static str = "additions";
 
-    type Call = Option<i64>;
-    type Reply = i64;
+    type Call = Add;
+    type Reply = Sum;
     type Record = i64;
     /// Publishes the sum.
     type Effect = i64;
@@ -37,20 +43,20 @@ impl StateMachine for Counter {
         Ok(())
     }
 
-    fn answer(&mut self, call: Option<i64>, step: &mut Step<i64>) -> Result<Answer<i64>, Error> {
+    fn answer(&mut self, Add(call): Add, step: &mut Step<i64>) -> Result<Answer<Sum>, Error> {
         let Some(added) = call else {
-            return Ok(Answer::After { change: self.alive.subscribe(), at_most: 10 * LONG, reply: self.sum });
+            return Ok(Answer::After { change: self.alive.subscribe(), at_most: 10 * LONG, reply: Sum(self.sum) });
         };
         self.sum += added;
         step.records.push(added);
-        Ok(Answer::Now(self.sum))
+        Ok(Answer::Now(Sum(self.sum)))
     }
 
     fn take_effects(&mut self) -> Vec<i64> {
         vec![self.sum]
     }
 
-    fn is_repeatable(call: &Option<i64>) -> bool {
+    fn is_repeatable(Add(call): &Add) -> bool {
         call.is_none()
     }
 }
@@ -68,12 +74,18 @@ async fn start_publishing(sums: watch::Sender<i64>) -> (Cluster, [Arc<Coordinato
     let cluster = Cluster::start(2, &[("min.insync.replicas", "2")]).await;
     let counters = [A, B].map(|node| {
         let broker = &cluster.brokers[node];
-        Coordinators::<Counter>::start(broker.partitions(), broker.fetch_context(), &Limits::default(), publish.clone())
-            .unwrap()
+        Coordinators::<Counter>::start(
+            Kind::Group,
+            broker.partitions(),
+            broker.fetch_context(),
+            &Limits::default(),
+            publish.clone(),
+        )
+        .unwrap()
     });
 
     let at = PartitionRef::new(&cluster.topic, FIRST);
-    assert_eq!(counters[A].call(&at, Some(1)).await.unwrap(), 1);
+    assert_eq!(counters[A].call(&at, Add(Some(1))).await.unwrap(), Sum(1));
     (cluster, counters, at)
 }
 
@@ -86,10 +98,10 @@ async fn a_failed_append_replays_the_log() {
     // The first append has given its room back before this job runs.
     partition.with_log(|_| ()).await.unwrap();
     let all = partition.reserve(bytes, cluster.brokers[A].in_flight()).unwrap();
-    assert_eq!(counters[A].call(&at, Some(10)).await.unwrap_err().code(), ErrorCode::Overloaded);
+    assert_eq!(counters[A].call(&at, Add(Some(10))).await.unwrap_err().code(), ErrorCode::Overloaded);
 
     drop(all);
-    assert_eq!(counters[A].call(&at, Some(2)).await.unwrap(), 3);
+    assert_eq!(counters[A].call(&at, Add(Some(2))).await.unwrap(), Sum(3));
     cluster.stop().await;
 }
 
@@ -98,7 +110,7 @@ async fn a_node_without_memory_for_requests_keeps_its_machines() {
     let (cluster, counters, at) = start().await;
     let memory = cluster.brokers[A].in_flight();
     let _all = memory.admit(memory.limit() - memory.used()).unwrap();
-    assert_eq!(counters[A].call(&at, Some(2)).await.unwrap(), 3);
+    assert_eq!(counters[A].call(&at, Add(Some(2))).await.unwrap(), Sum(3));
     cluster.stop().await;
 }
 
@@ -108,7 +120,7 @@ async fn answers_and_effects_wait_for_the_high_watermark() {
     let (sums, mut published) = watch::channel(0);
     let (cluster, counters, at) = start_publishing(sums).await;
     cluster.disks[B].set_plan(FaultPlan { sync_delay: Duration::MAX, ..FaultPlan::default() });
-    let mut call = Box::pin(counters[A].call(&at, Some(2)));
+    let mut call = Box::pin(counters[A].call(&at, Add(Some(2))));
     assert!((&mut call).now_or_never().is_none());
 
     cluster.until(A, "A has synced", |now| now.synced_end.get() == 2).await;
@@ -117,7 +129,7 @@ async fn answers_and_effects_wait_for_the_high_watermark() {
     cluster.disks[B].set_plan(FaultPlan::default());
     assert!(early.is_err() && early_sum == 1);
     until("the effect has begun", published.wait_for(|sum| *sum == 3)).await.unwrap();
-    assert_eq!(call.await.unwrap(), 3);
+    assert_eq!(call.await.unwrap(), Sum(3));
     cluster.stop().await;
 }
 
@@ -125,13 +137,13 @@ async fn answers_and_effects_wait_for_the_high_watermark() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_leadership_ends_the_task() {
     let (cluster, counters, at) = start().await;
-    let mut poll = Box::pin(counters[A].call_once(&at, None));
+    let mut poll = Box::pin(counters[A].call_once(&at, Add(None)));
     assert!((&mut poll).now_or_never().is_none());
-    assert_eq!(counters[A].call(&at, Some(2)).await.unwrap(), 3);
+    assert_eq!(counters[A].call(&at, Add(Some(2))).await.unwrap(), Sum(3));
     assert!((&mut poll).now_or_never().is_none());
 
     cluster.elect(B).await;
-    assert_eq!(until("the machine of A is dropped", poll).await.unwrap(), 1);
-    assert_eq!(counters[B].call(&at, Some(4)).await.unwrap(), 7);
+    assert_eq!(until("the machine of A is dropped", poll).await.unwrap(), Sum(1));
+    assert_eq!(counters[B].call(&at, Add(Some(4))).await.unwrap(), Sum(7));
     cluster.stop().await;
 }

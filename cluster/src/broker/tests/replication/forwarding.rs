@@ -1,9 +1,10 @@
 //! Requests to nodes that do not lead, or stop leading.
 
+use tidegate_model::log_state::Seen;
+
 use super::super::*;
 use super::cluster::{Cluster, FIRST, offset_of, until};
 use super::world::{A, B, C, id};
-use crate::forward::Seen;
 use crate::{LogPosition, ProduceOptions};
 
 /// A node with old metadata calls the old leader, which writes nothing. The append reaches the new leader when the node

@@ -1,10 +1,11 @@
 //! Scripts in which logs diverge or lose records, unless followers truncate by leader epochs. They follow the scenarios
 //! of Kafka's KIP-101 and KIP-279, and the report KAFKA-20961.
 
+use tidegate_model::metadata::command::RequestedElection;
+
 use super::super::*;
 use super::cluster::{Cluster, FIRST};
 use super::world::{A, B, C, id};
-use crate::metadata::command::RequestedElection;
 
 /// With two replicas, one of them can go on alone.
 const ALONE: (&str, &str) = ("min.insync.replicas", "1");

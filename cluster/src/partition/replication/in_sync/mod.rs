@@ -9,14 +9,14 @@
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
+use tidegate_model::metadata::command::{InSyncChange, PartitionId};
+use tidegate_model::metadata::evidence::LogTip;
+use tidegate_model::metadata::image::VersionedImage;
 use tidegate_types::topic_config::Durability;
 use tidegate_types::{NodeId, Offset};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-use crate::metadata::command::{InSyncChange, PartitionId};
-use crate::metadata::evidence::LogTip;
-use crate::metadata::image::VersionedImage;
 use crate::partition::role::{Assignment, FollowerReport, OnlineNode};
 use crate::peer::replication::LogEnds;
 

@@ -1,10 +1,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_model::metadata::image::{MetadataImage, Node, NodeProcess, NodeState};
 use tidegate_types::LeaderEpoch;
 
 use super::*;
-use crate::metadata::image::{MetadataImage, Node, NodeProcess, NodeState};
 use crate::partition::role::RoleChange;
 
 const TWO: NodeId = NodeId::new(2);

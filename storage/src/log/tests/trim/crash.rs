@@ -1,5 +1,7 @@
 //! The state of a log after a crash during a trim or retention.
 
+use tidegate_types::test_volume;
+
 use super::*;
 
 /// An operation on a log.
@@ -157,7 +159,8 @@ fn a_crash_at_every_step_of_a_trim_leaves_the_old_start_or_the_new_one() {
     let io: Arc<dyn Io> = Arc::new(whole.clone());
     let played = play_trims(&io, &scripted_trims());
     assert_eq!((played.start, played.end), (offset(29), offset(31)));
-    let crashes = [Crash::LoseAll, Crash::KeepAll, Crash::Kill].into_iter().chain((0..20).map(Crash::Random));
+    let crashes =
+        [Crash::LoseAll, Crash::KeepAll, Crash::Kill].into_iter().chain((0..test_volume(4, 20)).map(Crash::Random));
     for crash in crashes {
         for cut in 0..=whole.steps() {
             trim_crash_at(&scripted_trims(), cut, crash);
@@ -200,7 +203,8 @@ fn a_crash_at_every_step_of_retention_leaves_the_old_start_or_the_new_one() {
     let io: Arc<dyn Io> = Arc::new(whole.clone());
     let played = play_trims(&io, &scripted_retention());
     assert_eq!((played.start.get() + 1, played.end), (played.end.get(), played.tried_end));
-    let crashes = [Crash::LoseAll, Crash::KeepAll, Crash::Kill].into_iter().chain((0..20).map(Crash::Random));
+    let crashes =
+        [Crash::LoseAll, Crash::KeepAll, Crash::Kill].into_iter().chain((0..test_volume(4, 20)).map(Crash::Random));
     for crash in crashes {
         for cut in 0..=whole.steps() {
             trim_crash_at(&scripted_retention(), cut, crash);

@@ -8,9 +8,9 @@ use std::time::Duration;
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
 use openraft::{CommittedLeaderId, Entry, EntryPayload, LogId, Membership, Vote};
 use tempfile::TempDir;
-use tidegate_cluster::metadata::command::CommandRejection;
-use tidegate_cluster::metadata::image::NodeProcess;
 use tidegate_cluster::peer::NoPeers;
+use tidegate_model::metadata::command::CommandRejection;
+use tidegate_model::metadata::image::NodeProcess;
 use tidegate_types::{Timestamp, TopicId, TopicName};
 use uuid::Uuid;
 

@@ -1,0 +1,193 @@
+//! AlterConfigs and IncrementalAlterConfigs. The configs of one resource are changed together, or not at all.
+
+use std::collections::{BTreeMap, HashSet};
+
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use kafka_protocol::messages::{
+    AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+    alter_configs_request, alter_configs_response, incremental_alter_configs_response,
+};
+use serde_json::json;
+use tidegate_cluster::{Error, Gateway, TopicChange};
+use tidegate_kafka::context::Context;
+use tidegate_types::cluster_config::{self, REASSIGNMENT_THROTTLE};
+use tidegate_types::topic_config::ConfigType;
+
+use super::entries::{Entry, Source};
+use super::target::Target;
+use super::translate::{self, refuse, words};
+use crate::admin::items::{Status, distinct};
+
+const SET: i8 = 0;
+const DELETE: i8 = 1;
+const APPEND: i8 = 2;
+const SUBTRACT: i8 = 3;
+
+/// Configs to set, or with `None` to reset.
+type Change = BTreeMap<String, Option<String>>;
+
+#[derive(Debug, Clone, Copy)]
+struct Mode {
+    /// Whether the configs that the request does not name are reset.
+    replaces: bool,
+    is_dry_run: bool,
+}
+
+pub(crate) async fn incremental_alter_configs(
+    context: &Context,
+    request: IncrementalAlterConfigsRequest,
+) -> IncrementalAlterConfigsResponse {
+    let mode = Mode { replaces: false, is_dry_run: request.validate_only };
+    let responses = alter_all(context, &request.resources, mode).await.into_iter().map(|(resource, status)| {
+        incremental_alter_configs_response::AlterConfigsResourceResponse::default()
+            .with_resource_type(resource.resource_type)
+            .with_resource_name(resource.resource_name.clone())
+            .with_error_code(status.code)
+            .with_error_message(status.message)
+    });
+    IncrementalAlterConfigsResponse::default().with_responses(responses.collect())
+}
+
+pub(crate) async fn alter_configs(context: &Context, request: AlterConfigsRequest) -> AlterConfigsResponse {
+    let mode = Mode { replaces: true, is_dry_run: request.validate_only };
+    let resources: Vec<_> = request.resources.into_iter().map(as_incremental).collect();
+    let responses = alter_all(context, &resources, mode).await.into_iter().map(|(resource, status)| {
+        alter_configs_response::AlterConfigsResourceResponse::default()
+            .with_resource_type(resource.resource_type)
+            .with_resource_name(resource.resource_name.clone())
+            .with_error_code(status.code)
+            .with_error_message(status.message)
+    });
+    AlterConfigsResponse::default().with_responses(responses.collect())
+}
+
+fn as_incremental(resource: alter_configs_request::AlterConfigsResource) -> AlterConfigsResource {
+    let set = AlterableConfig::default().with_config_operation(SET);
+    let configs =
+        resource.configs.into_iter().map(|config| set.clone().with_name(config.name).with_value(config.value));
+    AlterConfigsResource::default()
+        .with_resource_type(resource.resource_type)
+        .with_resource_name(resource.resource_name)
+        .with_configs(configs.collect())
+}
+
+async fn alter_all<'r>(
+    context: &Context,
+    resources: &'r [AlterConfigsResource],
+    mode: Mode,
+) -> Vec<(&'r AlterConfigsResource, Status)> {
+    let mut results = Vec::new();
+    for (resource, admitted) in distinct(resources, |resource| (resource.resource_type, &resource.resource_name)) {
+        let altered = if admitted.is_ok() { alter(context, resource, mode).await } else { admitted };
+        results.push((resource, Status::of(&altered)));
+    }
+    results
+}
+
+async fn alter(context: &Context, resource: &AlterConfigsResource, mode: Mode) -> Result<(), Status> {
+    let target = &Target::to_alter(&context.gateway, resource.resource_type, &resource.resource_name).await?;
+    let image = context.gateway.metadata().image;
+    let change = change_of(target, &target.entries(&image), &resource.configs, mode)?;
+
+    // Kafka's tool for reassignments sets the same throttle on each broker.
+    let is_for_one_of_many = matches!(target, Target::Node(_)) && image.brokers().count() > 1;
+    if is_for_one_of_many && change.keys().any(|name| name != REASSIGNMENT_THROTTLE) {
+        return Err(Status::invalid("all nodes share their configs; change the default broker (--entity-default)"));
+    }
+    // MirrorMaker sends the configs of all its topics again and again.
+    if change.is_empty() {
+        return Ok(());
+    }
+    if mode.is_dry_run {
+        return Ok(check(&context.gateway, target, change)?);
+    }
+
+    let resource_type = match target {
+        Target::Topic(_) => "topic",
+        Target::Cluster | Target::Node(_) => "cluster",
+        Target::Group(_) => "group",
+    };
+    let body = json!({"resource_type": resource_type, "config": change});
+    let operation = if mode.replaces { "AlterConfigs" } else { "IncrementalAlterConfigs" };
+    Ok(context.audited(operation, &resource.resource_name, body, |gateway| apply(gateway, target, change)).await?)
+}
+
+fn check(gateway: &Gateway, target: &Target, config: Change) -> Result<(), Error> {
+    match target {
+        Target::Topic(topic) => {
+            gateway.check_topic_change(topic.name.as_str(), TopicChange { partitions: None, config }, None)
+        }
+        Target::Cluster | Target::Node(_) => gateway.plan_cluster_config(&config).map(drop),
+        Target::Group(_) => gateway.check_group_config(&config),
+    }
+}
+
+async fn apply(gateway: Gateway, target: &Target, config: Change) -> Result<(), Error> {
+    match target {
+        Target::Topic(topic) => {
+            gateway.alter_topic(topic.name.as_str(), TopicChange { partitions: None, config }).await.map(drop)
+        }
+        Target::Cluster | Target::Node(_) => gateway.alter_cluster_config(&config).await,
+        Target::Group(group) => gateway.alter_group_config(group, config).await,
+    }
+}
+
+/// What `configs` change in the `entries` of a resource. Resetting a config that is not set changes nothing.
+fn change_of(target: &Target, entries: &[Entry], configs: &[AlterableConfig], mode: Mode) -> Result<Change, Status> {
+    let mut seen = HashSet::new();
+    if !configs.iter().all(|config| seen.insert(&config.name)) {
+        return Err(Status::invalid("the request names a config twice"));
+    }
+
+    let source = match target {
+        Target::Topic(_) => Source::Topic,
+        Target::Cluster | Target::Node(_) => Source::Cluster,
+        Target::Group(_) => Source::Group,
+    };
+    let entry = |name: &str| {
+        let alias = cluster_config::definition(name).filter(|_| source == Source::Cluster);
+        entries.iter().find(|entry| entry.name == alias.map_or(name, |definition| definition.name))
+    };
+
+    let mut change = Change::new();
+    // The cluster's configs include those of the first configuration file. Kafka keeps the configs of its file too.
+    if mode.replaces && source != Source::Cluster {
+        change.extend(entries.iter().filter(|entry| entry.is_listed).map(|entry| (entry.name.to_owned(), None)));
+    }
+    for config in configs {
+        let name = config.name.as_str();
+        let value = match (new_value(config, entry(name))?, target) {
+            (None, _) => None,
+            (Some(value), Target::Topic(_)) => translate::topic_value(name, &value)?,
+            (Some(value), Target::Cluster | Target::Node(_)) => translate::cluster_value(name, &value)?,
+            (Some(value), Target::Group(_)) => translate::group_value(name, &value)?,
+        };
+        change.insert(name.to_owned(), value);
+    }
+
+    let own = |name: &str| entry(name).map(Entry::current).filter(|setting| setting.source == source);
+    change.retain(|name, value| value.is_some() || own(name).is_some());
+    let is_same = |(name, value): (&String, &Option<String>)| {
+        own(name).is_some_and(|own| own.name == name && Some(&own.value) == value.as_ref())
+    };
+    Ok(if change.iter().all(is_same) { Change::new() } else { change })
+}
+
+/// The value after an operation; `None` if the config is reset.
+fn new_value(config: &AlterableConfig, entry: Option<&Entry>) -> Result<Option<String>, Status> {
+    let name = &config.name;
+    match (config.config_operation, config.value.as_deref()) {
+        (DELETE, _) => Ok(None),
+        (SET, Some(value)) => Ok(Some(value.to_owned())),
+        (operation @ (APPEND | SUBTRACT), Some(given)) => {
+            let list = entry.filter(|entry| matches!(entry.kind, ConfigType::ListOf(_) | ConfigType::Networks));
+            let old = &list.ok_or_else(|| refuse(format!("{name} is not a list")))?.current().value;
+            let has = |list, word: &str| words(list).any(|other| other == word);
+            let kept = words(old).filter(|word| operation == APPEND || !has(given, word));
+            let added = words(given).filter(|word| operation == APPEND && !has(old, word));
+            Ok(Some(kept.chain(added).flat_map(|word| [",", word]).skip(1).collect()))
+        }
+        (_, None) => Err(Status::invalid(format!("{name} has no value"))),
+        (other, _) => Err(Status::invalid(format!("there is no operation {other}"))),
+    }
+}

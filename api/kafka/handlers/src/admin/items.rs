@@ -1,0 +1,111 @@
+//! The items of a request: their number, their names, and why one is refused.
+
+use std::collections::HashMap;
+use std::fmt::Display;
+use std::hash::Hash;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::BrokerId;
+use kafka_protocol::protocol::StrBytes;
+use tidegate_cluster::{Error, MetadataImage, PartitionName, PartitionState};
+use tidegate_kafka::errors;
+use tidegate_model::error::Violation;
+use tidegate_types::{NodeId, PartitionIndex};
+
+/// The most items of a request, and the most partitions that it creates. Kafka's controller has the same limit.
+pub(super) const ITEMS_MAX: usize = 10_000;
+/// About the memory of a config or a synonym in a response that is not encoded yet. One item has dozens.
+pub(super) const CONFIG_BYTES: usize = 192;
+
+/// The error code and the message of an item. The default is a success.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Status {
+    pub(super) code: i16,
+    pub(super) message: Option<StrBytes>,
+}
+
+impl Status {
+    pub(super) fn new(error: ResponseError, message: impl Display) -> Self {
+        Self { code: error.code(), message: errors::message(&message) }
+    }
+
+    pub(super) fn invalid(message: impl Display) -> Self {
+        Self::new(ResponseError::InvalidRequest, message)
+    }
+
+    pub(super) fn of<T>(result: &Result<T, Self>) -> Self {
+        result.as_ref().err().cloned().unwrap_or_default()
+    }
+}
+
+impl From<Error> for Status {
+    fn from(error: Error) -> Self {
+        let special = match &error {
+            Error::Invalid(violations) => violations.first().map(error_of),
+            // Clients then repeat the request, perhaps on another node.
+            Error::NoController | Error::Draining => Some(ResponseError::NotController),
+            _ => None,
+        };
+        let code = special.map_or_else(|| errors::code(&error), |special| special.code());
+        Self { code, message: errors::message(&error) }
+    }
+}
+
+fn error_of(violation: &Violation) -> ResponseError {
+    match (violation.code, violation.pointer.as_str()) {
+        ("reserved-name", _) => ResponseError::InvalidTopicException,
+        ("invalid-config-value", _) => ResponseError::InvalidConfig,
+        ("unknown-node" | "invalid-replicas", _) => ResponseError::InvalidReplicaAssignment,
+        ("unknown-topic" | "unknown-partition", _) => ResponseError::UnknownTopicOrPartition,
+        ("too-many", _) => ResponseError::PolicyViolation,
+        (_, "/partitions") => ResponseError::InvalidPartitions,
+        (_, "/replication_factor") => ResponseError::InvalidReplicationFactor,
+        _ => ResponseError::InvalidRequest,
+    }
+}
+
+/// # Errors
+/// POLICY_VIOLATION for more than [`ITEMS_MAX`].
+pub(super) fn check_count(count: usize, what: &str) -> Result<(), Status> {
+    if count <= ITEMS_MAX {
+        return Ok(());
+    }
+    Err(Status::new(ResponseError::PolicyViolation, format!("a request has at most {ITEMS_MAX} {what}")))
+}
+
+/// The first item with each key, in their order. An item is refused if its key is repeated, or if there are too many.
+pub(super) fn distinct<'i, T, K: Eq + Hash>(
+    items: &'i [T],
+    key: impl Fn(&'i T) -> K,
+) -> Vec<(&'i T, Result<(), Status>)> {
+    let mut is_repeated = HashMap::new();
+    for item in items {
+        is_repeated.entry(key(item)).and_modify(|is_repeated| *is_repeated = true).or_insert(false);
+    }
+
+    let counted = check_count(items.len(), "items");
+    let repeated = Err(Status::invalid("the request names this item twice"));
+    let first = |item| Some((item, if is_repeated.remove(&key(item))? { repeated.clone() } else { counted.clone() }));
+    items.iter().filter_map(first).collect()
+}
+
+/// # Errors
+/// INVALID_REPLICA_ASSIGNMENT for a negative id.
+pub(super) fn node_ids(brokers: &[BrokerId]) -> Result<Vec<NodeId>, Status> {
+    let ids: Result<_, _> = brokers.iter().map(|broker| u64::try_from(**broker).map(NodeId::new)).collect();
+    ids.map_err(|_| Status::new(ResponseError::InvalidReplicaAssignment, "the id of a node cannot be negative"))
+}
+
+/// # Errors
+/// UNKNOWN_TOPIC_OR_PARTITION.
+pub(super) fn find_partition<'i>(
+    image: &'i MetadataImage,
+    topic: &str,
+    index: i32,
+) -> Result<(PartitionName, &'i PartitionState), Status> {
+    let found = u32::try_from(index).ok().map(PartitionIndex::new).and_then(|partition| {
+        let state = image.topic(topic)?.partition(partition)?;
+        Some((PartitionName { topic: topic.to_owned(), partition }, state))
+    });
+    found.ok_or_else(|| Status::new(ResponseError::UnknownTopicOrPartition, "there is no such partition"))
+}

@@ -1,0 +1,187 @@
+//! DescribeClientQuotas, AlterClientQuotas and DescribeUserScramCredentials. Only users have quotas.
+
+use std::collections::HashSet;
+use std::num::NonZeroU64;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::describe_client_quotas_request::ComponentData;
+use kafka_protocol::messages::describe_client_quotas_response::{EntityData, EntryData, ValueData};
+use kafka_protocol::messages::describe_user_scram_credentials_response::{
+    CredentialInfo, DescribeUserScramCredentialsResult,
+};
+use kafka_protocol::messages::{
+    AlterClientQuotasRequest, AlterClientQuotasResponse, DescribeClientQuotasRequest, DescribeClientQuotasResponse,
+    DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse, alter_client_quotas_request,
+    alter_client_quotas_response,
+};
+use serde_json::json;
+use tidegate_cluster::{Gateway, Principal};
+use tidegate_kafka::context::Context;
+use tidegate_kafka::errors::text;
+use tidegate_model::security::{Rate, User};
+
+use super::items::{Status, check_count, distinct};
+
+const USER: &str = "user";
+const BYTES_IN: &str = "producer_byte_rate";
+const BYTES_OUT: &str = "consumer_byte_rate";
+/// The largest integer that JSON and a double hold exactly.
+const RATE_MAX: f64 = 9_007_199_254_740_991.0;
+const SCRAM_SHA_256: i8 = 1;
+
+// How a component of a filter matches.
+const EXACT: i8 = 0;
+const DEFAULT: i8 = 1;
+const ANY: i8 = 2;
+
+pub(crate) async fn describe_client_quotas(
+    context: &Context,
+    request: DescribeClientQuotasRequest,
+) -> DescribeClientQuotasResponse {
+    let entries = describe_quotas(&context.gateway, &request);
+    let Status { code, message } = Status::of(&entries);
+    DescribeClientQuotasResponse::default().with_error_code(code).with_error_message(message).with_entries(entries.ok())
+}
+
+fn describe_quotas(gateway: &Gateway, request: &DescribeClientQuotasRequest) -> Result<Vec<EntryData>, Status> {
+    let accounts = gateway.describe_accounts()?;
+    check_filter(&request.components)?;
+
+    let entry = |(principal, rate): (&Principal, &Rate)| {
+        let name = (*principal != Principal::ANY_USER).then(|| text(principal.short_name()));
+        let is_selected = match request.components.as_slice() {
+            [] => !request.strict,
+            [only] => only.entity_type.as_str() == USER && (only.match_type == ANY || only._match == name),
+            _ => false,
+        };
+
+        let limits = [(BYTES_IN, rate.bytes_in_per_second), (BYTES_OUT, rate.bytes_out_per_second)];
+        let values: Vec<_> = limits
+            .into_iter()
+            .filter_map(|(key, limit)| Some(ValueData::default().with_key(key.into()).with_value(limit?.get() as f64)))
+            .collect();
+        let entity = EntityData::default().with_entity_type(USER.into()).with_entity_name(name);
+        (is_selected && !values.is_empty()).then(|| EntryData::default().with_entity(vec![entity]).with_values(values))
+    };
+    Ok(accounts.quotas().filter_map(entry).collect())
+}
+
+fn check_filter(components: &[ComponentData]) -> Result<(), Status> {
+    let mut seen = HashSet::new();
+    for component in components {
+        let entity_type = component.entity_type.as_str();
+        if ![USER, "client-id", "ip"].contains(&entity_type) {
+            return Err(Status::new(ResponseError::UnsupportedVersion, format!("there is no entity '{entity_type}'")));
+        }
+        if !seen.insert(entity_type) {
+            return Err(Status::invalid(format!("the filter names '{entity_type}' twice")));
+        }
+        if !matches!((component.match_type, &component._match), (EXACT, Some(_)) | (DEFAULT | ANY, None)) {
+            return Err(Status::invalid("an exact match needs a name, and the other matches take none"));
+        }
+    }
+    Ok(())
+}
+
+pub(crate) async fn alter_client_quotas(
+    context: &Context,
+    request: AlterClientQuotasRequest,
+) -> AlterClientQuotasResponse {
+    let entries = distinct(&request.entries, |entry| {
+        Vec::from_iter(entry.entity.iter().map(|part| (&part.entity_type, &part.entity_name)))
+    });
+
+    let mut results = Vec::new();
+    for (entry, admitted) in entries {
+        let altered =
+            if admitted.is_ok() { alter_quota(context, entry, request.validate_only).await } else { admitted };
+        let Status { code, message } = Status::of(&altered);
+        let entity = entry.entity.iter().map(|part| {
+            alter_client_quotas_response::EntityData::default()
+                .with_entity_type(part.entity_type.clone())
+                .with_entity_name(part.entity_name.clone())
+        });
+        let result = alter_client_quotas_response::EntryData::default().with_entity(entity.collect());
+        results.push(result.with_error_code(code).with_error_message(message));
+    }
+    AlterClientQuotasResponse::default().with_entries(results)
+}
+
+async fn alter_quota(
+    context: &Context,
+    entry: &alter_client_quotas_request::EntryData,
+    is_dry_run: bool,
+) -> Result<(), Status> {
+    context.gateway.authorize_administrator()?;
+    let principal = match entry.entity.as_slice() {
+        [only] if only.entity_type.as_str() == USER => {
+            let principal = only.entity_name.as_deref().map_or(Some(Principal::ANY_USER), Principal::user);
+            principal.ok_or_else(|| Status::invalid("no user can have this name"))?
+        }
+        _ => return Err(Status::invalid("only users have quotas")),
+    };
+
+    // The limits that the request does not name are written again.
+    context.gateway.sync_metadata().await?;
+    let accounts = context.gateway.describe_accounts()?;
+    let mut rate = accounts.quota(&principal).unwrap_or_default();
+    for (operation, admitted) in distinct(&entry.ops, |operation| &operation.key) {
+        admitted?;
+        let limit = (!operation.remove).then(|| read_limit(operation.value)).transpose();
+        match operation.key.as_str() {
+            BYTES_IN => rate.bytes_in_per_second = limit?,
+            BYTES_OUT => rate.bytes_out_per_second = limit?,
+            _ if operation.remove => {}
+            other => return Err(Status::invalid(format!("the quotas are {BYTES_IN} and {BYTES_OUT}, not {other}"))),
+        }
+    }
+    if is_dry_run {
+        return Ok(());
+    }
+
+    let path = principal.to_string();
+    let set = |gateway: Gateway| async move { gateway.set_quota(principal, rate).await };
+    Ok(context.audited("AlterClientQuotas", &path, json!({"rate": rate}), set).await?)
+}
+
+fn read_limit(value: f64) -> Result<NonZeroU64, Status> {
+    let limit = value.clamp(0.0, RATE_MAX).to_string().parse();
+    limit.map_err(|_| Status::invalid(format!("a quota is a whole number from 1, not {value}")))
+}
+
+pub(crate) async fn describe_user_scram_credentials(
+    context: &Context,
+    request: DescribeUserScramCredentialsRequest,
+) -> DescribeUserScramCredentialsResponse {
+    let results = describe_passwords(&context.gateway, request);
+    let Status { code, message } = Status::of(&results);
+    DescribeUserScramCredentialsResponse::default()
+        .with_error_code(code)
+        .with_error_message(message)
+        .with_results(results.unwrap_or_default())
+}
+
+fn describe_passwords(
+    gateway: &Gateway,
+    request: DescribeUserScramCredentialsRequest,
+) -> Result<Vec<DescribeUserScramCredentialsResult>, Status> {
+    let accounts = gateway.describe_accounts()?;
+    let result = |name| DescribeUserScramCredentialsResult::default().with_user(name).with_error_message(None);
+    let describe = |user: &User| {
+        let iterations = user.password.as_ref()?.parameters().iterations.cast_signed();
+        let info = CredentialInfo::default().with_mechanism(SCRAM_SHA_256).with_iterations(iterations);
+        Some(result(text(user.principal.short_name())).with_credential_infos(vec![info]))
+    };
+
+    let Some(named) = request.users.filter(|named| !named.is_empty()) else {
+        return Ok(accounts.users(None).filter_map(describe).collect());
+    };
+    check_count(named.len(), "users")?;
+    let results = distinct(&named, |user| &user.name).into_iter().map(|(user, admitted)| {
+        let found = Principal::local_user(&user.name).and_then(|principal| describe(accounts.user(&principal)?));
+        let found =
+            admitted.or(Err(ResponseError::DuplicateResource)).and(found.ok_or(ResponseError::ResourceNotFound));
+        found.unwrap_or_else(|error| result(user.name.clone()).with_error_code(error.code()))
+    });
+    Ok(results.collect())
+}

@@ -1,0 +1,366 @@
+//! `ShareFetch` and `ShareAcknowledge`. Any node serves any partition, so a session outlasts a change of the leader.
+//!
+//! | Kafka | queue |
+//! |---|---|
+//! | accept, gap | ack |
+//! | release, and the end of a session | nack |
+//! | reject | reject |
+//! | renew | extend |
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use kafka_protocol::ResponseError as Kafka;
+use kafka_protocol::messages::{GroupId, ShareAcknowledgeRequest, ShareFetchRequest};
+use kafka_protocol::protocol::StrBytes;
+use tidegate_cluster::{Error, Job, ReceiveRequest, Received, Settle};
+use tidegate_kafka::context::Context;
+use tidegate_kafka::errors::code;
+use tidegate_kafka::share_session::{PartitionKey, ShareSession};
+use tidegate_kafka::wire::{Body, WireError};
+use tidegate_model::queues::{Outcome, Receipt, Verdict};
+use tidegate_types::{PartitionIndex, TopicId};
+use tokio::time::Instant;
+
+use super::responses::{Answers, Refused};
+
+const OPEN: i32 = 0;
+const CLOSE: i32 = -1;
+const RECORDS_MAX: usize = 10_000;
+const BYTES_MAX: usize = 16 << 20;
+const WAIT_MAX: Duration = Duration::from_secs(55);
+/// A redriven record of another session's partition waits for so long.
+const FOREIGN_DELAY_MS: u32 = 1_000;
+
+/// The acknowledgements of some offsets: one type for all, or one for each.
+struct Batch<'r> {
+    at: PartitionKey,
+    first: i64,
+    last: i64,
+    types: &'r [i8],
+}
+
+/// The two requests have their own types for the same fields.
+macro_rules! read_topics {
+    ($request:expr, $answers:expr) => {{
+        let mut batches = Vec::new();
+        for topic in &$request.topics {
+            for partition in &topic.partitions {
+                let at = PartitionKey { topic_id: topic.topic_id, index: partition.partition_index };
+                $answers.of(at);
+                batches.extend(partition.acknowledgement_batches.iter().map(|batch| Batch {
+                    at,
+                    first: batch.first_offset,
+                    last: batch.last_offset,
+                    types: &batch.acknowledge_types,
+                }));
+            }
+        }
+        batches
+    }};
+}
+
+/// The verdicts of a request, each with its record.
+#[derive(Default)]
+struct Verdicts {
+    all: Vec<Settle<Receipt>>,
+    places: Vec<Place>,
+}
+
+/// The record of a verdict.
+struct Place {
+    at: PartitionKey,
+    offset: i64,
+    receipt: Receipt,
+}
+
+pub(crate) async fn fetch(context: &Context, request: ShareFetchRequest) -> Result<Body, WireError> {
+    let mut answers = Answers::default();
+    let batches = read_topics!(request, answers);
+    let mut slot = context.connection.share_session.lock().await;
+    let epoch = request.share_session_epoch;
+    if epoch == OPEN && !batches.is_empty() {
+        return Refused::new(Kafka::InvalidRequest, &"the first request of a session acknowledges nothing").of_fetch();
+    }
+    let session = match enter(context, &mut slot, request.group_id.as_ref(), request.member_id.as_ref(), epoch) {
+        Ok(session) => session,
+        Err(refused) => return refused.of_fetch(),
+    };
+
+    session.partitions.extend(answers.partitions());
+    for topic in &request.forgotten_topics_data {
+        for index in &topic.partitions {
+            session.partitions.remove(&PartitionKey { topic_id: topic.topic_id, index: *index });
+        }
+    }
+    let verdicts = read_verdicts(context, session, &batches, &mut answers);
+    let mut lease_ms = session.queue.settings.lease_ms;
+
+    match receive_request(context, session, &request, &mut answers).filter(|_| epoch != CLOSE) {
+        None => settle(context, &mut slot, verdicts, epoch, &mut answers).await,
+        Some(wanted) => {
+            let received = context.gateway.receive_held(&session.queue, &wanted, verdicts.all).await;
+            note_outcomes(session, &verdicts.places, received.as_ref().map(|it| it.outcomes.as_slice()), &mut answers);
+            match received {
+                Ok(received) => {
+                    lease_ms = received.lease_ms;
+                    deliver(context, session, received, &mut answers).await;
+                }
+                Err(error) => session.partitions.iter().for_each(|at| answers.of(*at).fail(fetch_code(&error), &error)),
+            }
+        }
+    }
+    answers.of_fetch(lease_ms)
+}
+
+pub(crate) async fn acknowledge(context: &Context, request: ShareAcknowledgeRequest) -> Result<Body, WireError> {
+    let mut answers = Answers::default();
+    let batches = read_topics!(request, answers);
+    let mut slot = context.connection.share_session.lock().await;
+    let epoch = request.share_session_epoch;
+    let entered = match epoch {
+        OPEN => Err(Refused::new(Kafka::InvalidShareSessionEpoch, &"a session begins with a fetch")),
+        _ => enter(context, &mut slot, request.group_id.as_ref(), request.member_id.as_ref(), epoch),
+    };
+    let session = match entered {
+        Ok(session) => session,
+        Err(refused) => return refused.of_acknowledge(context.version),
+    };
+
+    let lease_ms = session.queue.settings.lease_ms;
+    let verdicts = read_verdicts(context, session, &batches, &mut answers);
+    settle(context, &mut slot, verdicts, epoch, &mut answers).await;
+    answers.of_acknowledge(lease_ms, context.version)
+}
+
+/// Opens the session of a request, or checks its epoch. A member that opens its session again keeps its records.
+fn enter<'s>(
+    context: &Context,
+    slot: &'s mut Option<ShareSession>,
+    group: Option<&GroupId>,
+    member: Option<&StrBytes>,
+    epoch: i32,
+) -> Result<&'s mut ShareSession, Refused> {
+    let group = group.and_then(|name| tidegate_types::GroupId::new(name).ok());
+    let Some((group, member)) = group.zip(member.filter(|id| (1..=255).contains(&id.len()))) else {
+        return Err(Refused::new(Kafka::InvalidRequest, &"the request needs a group and a member"));
+    };
+    let queue = context.gateway.queue_to_work(&group).map_err(|error| Refused::of(&error))?;
+
+    slot.take_if(|session| session.queue.id != queue.id || session.member != *member);
+    let session = match slot {
+        Some(session) => session,
+        None if epoch == OPEN => slot.insert(ShareSession::new(queue.clone(), member)),
+        None => return Err(Refused::new(Kafka::ShareSessionNotFound, &"the connection has no such session")),
+    };
+    if epoch == OPEN {
+        session.partitions.clear();
+    } else if epoch != CLOSE && epoch != session.epoch {
+        return Err(Refused::new(Kafka::InvalidShareSessionEpoch, &format!("the next epoch is {}", session.epoch)));
+    }
+
+    session.epoch = epoch.checked_add(1).unwrap_or(1);
+    session.queue = queue;
+    Ok(session)
+}
+
+/// An invalid batch leaves out all batches of its partition. Offsets that the session does not hold are an error of
+/// their partition, but the others count.
+fn read_verdicts(
+    context: &Context,
+    session: &mut ShareSession,
+    batches: &[Batch<'_>],
+    answers: &mut Answers,
+) -> Verdicts {
+    let count = |batch: &Batch<'_>| usize::try_from(batch.last.checked_sub(batch.first)?).ok()?.checked_add(1);
+    let is_valid = |batch: &Batch<'_>| {
+        let fits = count(batch).is_some_and(|count| batch.types.len() == 1 || batch.types.len() == count);
+        fits && (0..i64::MAX).contains(&batch.last) && batch.types.iter().all(|kind| (0..=4).contains(kind))
+    };
+    let invalid = BTreeSet::from_iter(batches.iter().filter(|batch| !is_valid(batch)).map(|batch| batch.at));
+    invalid
+        .iter()
+        .for_each(|at| answers.of(*at).refuse(Kafka::InvalidRequest.code(), &"an acknowledgement is invalid"));
+
+    let mut verdicts = Verdicts::default();
+    let renewed_until = Instant::now() + Duration::from_millis(session.queue.settings.lease_ms.into());
+    let image = context.gateway.metadata().image;
+    for batch in batches.iter().filter(|batch| !invalid.contains(&batch.at)) {
+        let held = session.take(batch.at, batch.first..batch.last + 1);
+        if image.topic_by_id(TopicId::new(batch.at.topic_id)).is_none() {
+            answers.of(batch.at).refuse(Kafka::UnknownTopicId.code(), &"there is no such topic");
+        }
+
+        let gaps =
+            if batch.types == [0] { count(batch) } else { Some(batch.types.iter().filter(|it| **it == 0).count()) };
+        if Some(held.len() + gaps.unwrap_or(0)) < count(batch) {
+            answers.of(batch.at).refuse(Kafka::InvalidRecordState.code(), &"the member does not hold a record");
+        }
+
+        for (offset, receipt) in held {
+            let place = usize::try_from(offset - batch.first).unwrap_or(0).min(batch.types.len() - 1);
+            let verdict = match batch.types[place] {
+                2 => Verdict::Nack { delay_ms: None },
+                3 => Verdict::Reject,
+                4 => Verdict::Extend { lease_ms: None },
+                _ => Verdict::Ack,
+            };
+            if matches!(verdict, Verdict::Extend { .. }) {
+                session.hold(batch.at, offset, receipt, renewed_until);
+            }
+            verdicts.all.push(Settle { receipt, verdict, error: None });
+            verdicts.places.push(Place { at: batch.at, offset, receipt });
+        }
+    }
+    verdicts
+}
+
+/// Takes verdicts without a fetch. At the end of a session, the records that it still holds fail.
+async fn settle(
+    context: &Context,
+    slot: &mut Option<ShareSession>,
+    verdicts: Verdicts,
+    epoch: i32,
+    answers: &mut Answers,
+) {
+    let Some(session) = slot else { return };
+    let Verdicts { mut all, places } = verdicts;
+    if epoch == CLOSE {
+        let error = || Some("its consumer was closed".to_owned());
+        let failed = |receipt| Settle { receipt, verdict: Verdict::Nack { delay_ms: None }, error: error() };
+        all.extend(session.take_all().into_iter().map(failed));
+    }
+
+    let outcomes = context.gateway.settle_held(&session.queue, all).await;
+    note_outcomes(session, &places, outcomes.as_deref(), answers);
+    slot.take_if(|_| epoch == CLOSE);
+}
+
+/// After an error the session holds the records again, so that the client can repeat its verdicts.
+fn note_outcomes(
+    session: &mut ShareSession,
+    places: &[Place],
+    outcomes: Result<&[Outcome], &Error>,
+    answers: &mut Answers,
+) {
+    match outcomes {
+        Ok(outcomes) => {
+            // A record is finished if this node has repeated the call after a failover.
+            let failed = places
+                .iter()
+                .map(|place| &place.at)
+                .zip(outcomes)
+                .filter(|(_, outcome)| **outcome != Outcome::Finished);
+            for (at, error) in failed.filter_map(|(at, outcome)| Some((at, outcome.error()?))) {
+                answers.of(*at).refuse(Kafka::InvalidRecordState.code(), &error);
+            }
+        }
+        Err(error) => {
+            let until = Instant::now() + Duration::from_millis(session.queue.settings.lease_ms.into());
+            for &Place { at, offset, receipt } in places {
+                session.hold(at, offset, receipt, until);
+                answers.of(at).refuse(code(error), error);
+            }
+        }
+    }
+}
+
+/// `None` if the request fetches nothing, or the session has no memory for more.
+fn receive_request(
+    context: &Context,
+    session: &mut ShareSession,
+    request: &ShareFetchRequest,
+    answers: &mut Answers,
+) -> Option<ReceiveRequest> {
+    let image = context.gateway.metadata().image;
+    let mut partitions = BTreeSet::new();
+    for at in &session.partitions {
+        let index = PartitionIndex::new(at.index.cast_unsigned());
+        match image.topic_by_id(TopicId::new(at.topic_id)) {
+            None => answers.of(*at).fail(Kafka::UnknownTopicId.code(), &"there is no such topic"),
+            Some(topic) if topic.partition(index).is_none() => {
+                answers.of(*at).fail(Kafka::UnknownTopicOrPartition.code(), &"there is no such partition");
+            }
+            Some(topic) => _ = partitions.insert((topic.id, index)),
+        }
+    }
+    if let Err(error) = session.count_memory(&context.gateway) {
+        context.connection.close(&error.to_string());
+        return None;
+    }
+
+    let positive = |number: i32| usize::try_from(number).ok().filter(|number| *number > 0);
+    Some(ReceiveRequest {
+        max_records: positive(request.max_records)?.min(RECORDS_MAX),
+        max_bytes: positive(request.max_bytes)?.min(BYTES_MAX),
+        max_wait: Duration::from_millis(request.max_wait_ms.try_into().unwrap_or(0)).min(WAIT_MAX),
+        partitions: Some(Some(partitions).filter(|partitions| !partitions.is_empty())?),
+        ..ReceiveRequest::new(format!("{} {}", &*context.client_id, &*session.member))
+    })
+}
+
+/// Adds the records to their partitions. A redriven record has the partition and the offset of its original.
+async fn deliver(context: &Context, session: &mut ShareSession, received: Received, answers: &mut Answers) {
+    let image = context.gateway.metadata().image;
+    let until = Instant::now() + Duration::from_millis(received.lease_ms.into());
+    let mut by_partition = BTreeMap::<_, BTreeMap<i64, &Job>>::new();
+    let mut foreign = Vec::new();
+    for job in &received.jobs {
+        let topic = image.topic(job.record.partition.topic.as_str());
+        let index = job.record.partition.partition.get().cast_signed();
+        let at = topic.map(|topic| PartitionKey { topic_id: topic.public_id().get(), index });
+        let offset = job.record.record.get().offset.to_i64();
+
+        let own = at.filter(|at| session.partitions.contains(at)).map(|at| (at, by_partition.entry(at).or_default()));
+        match own.filter(|(_, jobs)| !jobs.contains_key(&offset)) {
+            Some((at, jobs)) => {
+                jobs.insert(offset, job);
+                session.hold(at, offset, job.delivery.receipt, until);
+            }
+            None => {
+                let is_read = at.is_some() && received.queue.settings.topics.contains(&job.record.partition.topic);
+                let (verdict, error) = if is_read {
+                    (Verdict::Postpone { delay_ms: FOREIGN_DELAY_MS }, None)
+                } else {
+                    (
+                        Verdict::Nack { delay_ms: None },
+                        Some("a share consumer cannot get it without its topic".to_owned()),
+                    )
+                };
+                foreign.push(Settle { receipt: job.delivery.receipt, verdict, error });
+            }
+        }
+    }
+    by_partition.into_iter().for_each(|(at, jobs)| answers.of(at).add_records(jobs.into_values()));
+
+    // After an error, their lease ends.
+    let _ = context.gateway.settle_held(&session.queue, foreign).await;
+}
+
+/// `ShareFetchCollector` of Kafka's Java client throws at any other error of a partition. With the last one it asks for
+/// the metadata, and fetches again.
+fn fetch_code(error: &Error) -> i16 {
+    let known = [
+        Kafka::TopicAuthorizationFailed,
+        Kafka::UnknownTopicOrPartition,
+        Kafka::KafkaStorageError,
+        Kafka::CorruptMessage,
+    ];
+    known
+        .map(|known| known.code())
+        .into_iter()
+        .find(|known| *known == code(error))
+        .unwrap_or(Kafka::NotLeaderOrFollower.code())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_temporary_error_lets_the_consumer_fetch_again() {
+        for error in [Error::Overloaded { what: "memory" }, Error::NoController, Error::LeaderUnavailable] {
+            assert_eq!(fetch_code(&error), Kafka::NotLeaderOrFollower.code(), "{error}");
+        }
+    }
+}

@@ -1,9 +1,0 @@
-//! Producer ids and transactions. The version of each request says whether its client keeps its epoch.
-
-mod coordinator;
-mod describe;
-mod passes;
-
-pub(crate) use self::coordinator::{add_offsets_to_txn, add_partitions_to_txn, end_txn, init_producer_id};
-pub(crate) use self::describe::{describe_producers, describe_transactions, list_transactions};
-pub(crate) use self::passes::Passes;

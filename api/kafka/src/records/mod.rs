@@ -1,0 +1,10 @@
+//! Produce and Fetch.
+
+mod fetch;
+mod fetch_response;
+pub mod fields;
+mod passes;
+mod produce;
+
+pub(crate) use self::fetch::{FetchState, fetch};
+pub(crate) use self::produce::produce;

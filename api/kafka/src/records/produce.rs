@@ -1,0 +1,149 @@
+//! `Produce`.
+
+use futures_util::future::BoxFuture;
+use kafka_protocol::ResponseError as Kafka;
+use kafka_protocol::messages::produce_request::PartitionProduceData;
+use kafka_protocol::messages::produce_response::{
+    BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse,
+};
+use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
+use tidegate_cluster::gateway::{QueuedBatch, SentBatch, WritableTopic};
+use tidegate_cluster::{Acks, DuplicateStatus, Error, ProduceError, RecordError, RecordField};
+use tidegate_types::compression::CompressionError;
+use tidegate_types::{BatchError, BatchHeader, Codec, Timestamp};
+
+use super::fields::{duration, partition, storage_code};
+use crate::context::Context;
+use crate::errors::{code, count_for_partition, message};
+use crate::records::passes::Passes;
+
+/// The first versions whose clients know the error of a disk, and zstd.
+const STORAGE_ERROR_VERSION: i16 = 4;
+const ZSTD_VERSION: i16 = 7;
+/// Further errors of a response have only a code, so that it takes no more memory than its request.
+const MESSAGES_MAX: usize = 100;
+
+/// Returns when all batches are queued. The result waits for their acknowledgements.
+pub(crate) async fn produce(context: &Context, request: ProduceRequest) -> BoxFuture<'static, ProduceResponse> {
+    let passes = Passes::of(context, &request).await;
+    let acks = match request.acks {
+        0 => Ok(Acks::None),
+        1 => Ok(Acks::Leader),
+        -1 => Ok(Acks::All),
+        _ => Err(Kafka::InvalidRequiredAcks.code()),
+    };
+
+    let mut sent = Vec::with_capacity(request.topic_data.iter().map(|topic| topic.partition_data.len()).sum());
+    let mut topics = Vec::with_capacity(request.topic_data.len());
+    for data in request.topic_data {
+        let topic = context.gateway.writable_topic(&data.name).map_err(|error| append_code(&error));
+        let topic = topic.and_then(|topic| acks.map(|_| topic));
+        let answer = |part: PartitionProduceData| {
+            let answer = PartitionProduceResponse::default().with_index(part.index).with_base_offset(-1);
+            let batch = topic.clone().and_then(|topic| sent_batch(context, &passes, &data.name, topic, part));
+            answer.with_error_code(batch.map(|batch| sent.push(batch)).err().unwrap_or(0))
+        };
+        let answers = data.partition_data.into_iter().map(answer).collect();
+        topics.push(TopicProduceResponse::default().with_name(data.name).with_partition_responses(answers));
+    }
+
+    let queued = context.gateway.produce_in_order(sent, acks.unwrap_or_default(), duration(request.timeout_ms)).await;
+    let version = context.version;
+    // Without a response, only a closed connection makes the client look for the leader again.
+    let unanswered = (acks == Ok(Acks::None)).then(|| context.connection.clone());
+
+    Box::pin(async move {
+        let mut queued = queued.into_iter();
+        let mut messages = 0;
+        for topic in &mut topics {
+            for answer in &mut topic.partition_responses {
+                match if answer.error_code == 0 { queued.next() } else { None } {
+                    Some(Ok(batch)) => acknowledge(answer, batch).await,
+                    Some(Err(error)) => refuse(answer, &error),
+                    None => {}
+                }
+                answer.error_code = storage_code(answer.error_code, version >= STORAGE_ERROR_VERSION);
+                count_for_partition("Produce", answer.error_code);
+                messages += usize::from(answer.error_message.is_some());
+                answer.error_message.take_if(|_| messages > MESSAGES_MAX);
+
+                if let Some((connection, error)) = unanswered.as_ref().zip(Kafka::try_from_code(answer.error_code)) {
+                    connection.close(&format!("a produce with acks=0 has failed: {error}"));
+                }
+            }
+        }
+        ProduceResponse::default().with_responses(topics)
+    })
+}
+
+fn sent_batch(
+    context: &Context,
+    passes: &Passes,
+    name: &str,
+    topic: WritableTopic,
+    part: PartitionProduceData,
+) -> Result<SentBatch, i16> {
+    let bytes = part.records.unwrap_or_default();
+    if context.version < ZSTD_VERSION && BatchHeader::parse(&bytes).is_ok_and(|header| header.codec() == Codec::Zstd) {
+        return Err(Kafka::UnsupportedCompressionType.code());
+    }
+    Ok(SentBatch { topic, partition: partition(part.index), bytes, pass: passes.get(name, part.index)? })
+}
+
+async fn acknowledge(answer: &mut PartitionProduceResponse, batch: QueuedBatch) {
+    answer.log_start_offset = batch.log_start.to_i64();
+    match batch.wait().await {
+        // Clients take this code for a success without an offset.
+        Ok(receipt) if receipt.origin == DuplicateStatus::Forgotten => {
+            answer.error_code = Kafka::DuplicateSequenceNumber.code();
+        }
+        Ok(receipt) => {
+            answer.base_offset = receipt.base_offset.to_i64();
+            answer.log_append_time_ms = receipt.append_time.map_or(-1, Timestamp::millis);
+        }
+        Err(error) => refuse(answer, &error.into()),
+    }
+}
+
+fn refuse(answer: &mut PartitionProduceResponse, error: &ProduceError) {
+    answer.error_code = match error {
+        ProduceError::Refused(error) => append_code(error),
+        ProduceError::Batch { error, .. } => batch_error(error).code(),
+        ProduceError::StoredRecords { errors, .. } => {
+            answer.record_errors = errors.listed.iter().map(record_error).collect();
+            let is_timestamp = errors.listed.iter().any(|error| error.field == RecordField::Timestamp);
+            if is_timestamp { Kafka::InvalidTimestamp.code() } else { Kafka::InvalidRecord.code() }
+        }
+        _ => Kafka::InvalidRecord.code(),
+    };
+    // This text gives advice for HTTP.
+    if !matches!(error, ProduceError::Refused(Error::UnknownProducerId(_))) {
+        answer.error_message = message(error);
+    }
+}
+
+fn record_error(error: &RecordError) -> BatchIndexAndErrorMessage {
+    BatchIndexAndErrorMessage::default()
+        .with_batch_index(error.index.try_into().unwrap_or(i32::MAX))
+        .with_batch_index_error_message(message(&error.detail))
+}
+
+fn append_code(error: &Error) -> i16 {
+    match error {
+        Error::Invalid(_) => Kafka::InvalidTopicException.code(),
+        // The transaction's last marker is on its way. Not all clients repeat a produce after the code for that.
+        Error::Transaction(_) => Kafka::NotEnoughReplicas.code(),
+        other => code(other),
+    }
+}
+
+/// Clients repeat a corrupt batch, and split one that is too large.
+fn batch_error(error: &BatchError) -> Kafka {
+    match error {
+        BatchError::Crc { .. } | BatchError::Length(_) => Kafka::CorruptMessage,
+        BatchError::TooLarge { .. } | BatchError::Compression(CompressionError::TooLarge { .. }) => {
+            Kafka::MessageTooLarge
+        }
+        _ => Kafka::InvalidRecord,
+    }
+}

@@ -1,0 +1,61 @@
+//! The records of a state machine as batches, and back.
+
+use tidegate_model::error::Error;
+use tidegate_types::limits::{BATCH_BYTES_MAX, BATCH_HEADER_BYTES};
+use tidegate_types::{BatchBuilder, Encoding, Limits, RecordBatch, RecordSetBuilder, StoredBatch};
+
+use super::machine::{BatchKind, StateMachine, Step};
+
+/// The size of a batch, without its last key. Each request of a client fits: after a crash, its records are there or
+/// not.
+const BATCH_BYTES: usize = BATCH_BYTES_MAX - (1 << 20);
+
+/// The records of a step in their order, in as few batches as possible.
+pub fn encode<M: StateMachine>(step: &Step<M::Record>, limits: &Limits) -> Result<Vec<RecordBatch>, Error> {
+    let mut batches = Vec::new();
+    let mut rest = step.records.as_slice();
+    while let Some((first, others)) = rest.split_first() {
+        let kind = M::batch_kind(first);
+        if let BatchKind::Marker { marker, timestamp } = kind {
+            batches.push(RecordBatch::marker(marker.written_as(), marker.outcome, marker.coordinator_epoch, timestamp));
+            rest = others;
+            continue;
+        }
+
+        let alike = rest.iter().take_while(|record| M::batch_kind(record) == kind);
+        let mut set = RecordSetBuilder::with_capacity(limits, alike.clone().count(), 256);
+        for record in alike {
+            let (key, value) = M::encode(record);
+            let bytes = BATCH_HEADER_BYTES + set.bytes() + value.as_ref().map_or(0, Vec::len);
+            if kind == BatchKind::Plain && !set.is_empty() && bytes >= BATCH_BYTES {
+                break;
+            }
+            set.push(step.wall, Encoding::Unknown, Some(&key), value.as_deref(), std::iter::empty())
+                .map_err(|error| Error::Internal(format!("a coordinator's record is too large: {error}")))?;
+        }
+        let set = set.finish();
+        rest = &rest[set.len()..];
+
+        let mut batch = BatchBuilder::with_capacity(set.bytes());
+        batch.push(&set);
+        batches.push(match kind {
+            BatchKind::Transactional(stamp) => batch.finish_transactional(stamp),
+            _ => batch.finish(),
+        });
+    }
+    Ok(batches)
+}
+
+/// Applies a batch. If it `is_stable`, it is below the last stable offset and not aborted. The machine must not wait
+/// for its marker, which compaction can remove during the replay.
+pub fn replay<M: StateMachine>(machine: &mut M, batch: &StoredBatch, is_stable: bool) -> Result<(), Error> {
+    let is_committed = is_stable && batch.header.is_transactional() && !batch.header.is_control();
+    let header = if is_committed { batch.without_transaction().header } else { batch.header };
+
+    for record in &batch.records()? {
+        let record = record?;
+        let unreadable = |error| Error::Internal(format!("the record at offset {}: {error}", record.offset));
+        machine.replay(&header, &record).map_err(unreadable)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,19 @@
+//! What the state machines of all coordinators share. The task that runs them is in `tidegate-cluster`.
+//!
+//! | file | subject |
+//! |---|---|
+//! | [`machine`] | the trait |
+//! | [`message`] | calls and replies as JSON |
+//! | [`batches`] | the records of a machine as batches, and back |
+//! | [`producers`] | the transactions that are open in a machine's partition |
+//! | [`wire`] | Kafka's encoding of the fields of records |
+
+pub mod batches;
+mod machine;
+mod message;
+mod producers;
+pub mod wire;
+
+pub use self::machine::{Answer, BatchKind, InternalTopic, StateMachine, Step};
+pub use self::message::Message;
+pub use self::producers::Producers;

@@ -1,0 +1,252 @@
+//! The calls to a coordinator. They are the same whether they come from this node or from another one.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tidegate_model::error::{Error, MemberError};
+use tidegate_model::log_state::{LogStates, PartitionRef};
+use tidegate_model::marker::Marker;
+use tidegate_model::passes::TransactionPass;
+use tidegate_model::security::principal::Principal;
+use tidegate_types::{GroupId, MemberId, Offset, PartitionIndex, ProducerEpoch, TopicId, TopicName, TopicPartition};
+
+use super::admin::{GroupDescription, GroupSummary, OffsetCommit};
+use super::all_groups::{GroupCoordinator, Step};
+use super::cursor::CursorPosition;
+use super::kafka_calls::{KafkaCall, KafkaGroup, KafkaReply};
+use super::kafka_offsets::{FetchedOffset, OffsetsCall};
+use super::member_state::{MemberState, MemberTimeout, Position};
+use super::membership::MemberEpoch;
+use super::offsets_by_topic::OffsetsByTopic;
+use super::owners::Addition;
+use super::state::GroupSubscription;
+use super::transactions::TransactionalOffsets;
+
+/// A call to the coordinator of one partition of `__consumer_offsets`.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum GroupCall {
+    /// Asks what a member has to know before it joins.
+    Prepare {
+        group: GroupId,
+        member: MemberId,
+    },
+    Join {
+        group: GroupId,
+        member: MemberId,
+        presented: Option<MemberEpoch>,
+        subscription: GroupSubscription,
+        starts: Vec<(Position, TopicName)>,
+        takes_over: bool,
+        /// The user; `None` without accounts.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        caller: Option<Principal>,
+    },
+    /// A heartbeat or a poll that may wait for `wait`.
+    Call {
+        group: GroupId,
+        member: MemberId,
+        progress: Progress,
+        wait: Duration,
+    },
+    /// Waits for at most `wait` until the member has news since its call with this number.
+    News {
+        group: GroupId,
+        member: MemberId,
+        call: u64,
+        wait: Duration,
+    },
+    EndCall {
+        group: GroupId,
+        member: MemberId,
+        call: u64,
+        #[serde(rename = "silence")]
+        timeout: MemberTimeout,
+    },
+    Leave {
+        group: GroupId,
+        member: MemberId,
+        progress: Option<Progress>,
+        holds: bool,
+    },
+    Commit {
+        group: GroupId,
+        member: Option<(MemberId, MemberEpoch)>,
+        commits: Vec<(TopicId, OffsetCommit)>,
+        /// The user; `None` without accounts.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        caller: Option<Principal>,
+    },
+    /// Makes offsets pending, in the step of a transaction with this number.
+    WriteOffsets {
+        group: GroupId,
+        producer: ProducerEpoch,
+        number: u32,
+        offsets: TransactionalOffsets,
+    },
+    /// Commits or drops the pending offsets of a transaction, in all groups.
+    EndTransaction {
+        marker: Marker,
+    },
+    /// Revokes the passes of a producer.
+    Seal {
+        producer: ProducerEpoch,
+    },
+    Describe {
+        group: GroupId,
+    },
+    Delete {
+        group: GroupId,
+    },
+    DeleteOffsets {
+        group: GroupId,
+        topic: TopicName,
+    },
+    List,
+    /// The committed offsets of all groups.
+    OffsetsByTopic,
+    #[serde(skip)]
+    Kafka {
+        group: GroupId,
+        call: Box<KafkaCall>,
+        caller: Option<Principal>,
+    },
+    #[serde(skip)]
+    ListForKafka,
+    #[serde(skip)]
+    KafkaOffsets {
+        group: GroupId,
+        call: OffsetsCall,
+    },
+}
+
+/// The state that a member presents, and the positions that it acknowledges.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Progress {
+    pub presented: MemberEpoch,
+    pub acknowledged: Vec<Position>,
+    /// The logs of these positions. A coordinator calls no other node.
+    pub logs: LogStates,
+}
+
+/// The reply to a [`GroupCall`].
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum GroupReply {
+    /// The topics in which the group goes on.
+    Prepared(HashSet<TopicId>),
+    Member(Box<MemberState>),
+    /// Whether the member was there.
+    Left(bool),
+    /// Whether this marker has ended a transaction. If not, nothing proves that the coordinator still leads.
+    TransactionEnded(bool),
+    /// The first offset of the producer's open transaction.
+    Sealed(Option<Offset>),
+    Described(Option<GroupDescription>),
+    Listed(Vec<GroupSummary>),
+    OffsetsByTopic(OffsetsByTopic),
+    Done,
+    #[serde(skip)]
+    Kafka(KafkaReply),
+    #[serde(skip)]
+    ListedForKafka(Vec<KafkaGroup>),
+    #[serde(skip)]
+    Pass(TransactionPass),
+    #[serde(skip)]
+    Fetched(Vec<(TopicPartition, FetchedOffset)>),
+    /// The partitions whose offsets were not deleted.
+    #[serde(skip)]
+    InUse(Vec<PartitionRef>),
+}
+
+impl GroupCoordinator {
+    /// Decides a call. [`GroupCall::News`] is answered at once.
+    pub(super) fn decide(&mut self, step: &mut Step, call: GroupCall) -> Result<GroupReply, Error> {
+        Ok(match call {
+            GroupCall::Prepare { group, .. } => GroupReply::Prepared(self.known_topics(&group)),
+            GroupCall::Join { group, member, presented, subscription, starts, takes_over, caller } => {
+                let offsets = starts.iter().map(|(start, topic)| (topic, start.partition, "")).collect();
+                let addition = Addition { caller, member: Some((&member, &subscription)), offsets };
+                self.with_room(step, &group, &addition, |groups, step| {
+                    if takes_over && presented.is_none() {
+                        groups.take_over(step, (&group, &member), &subscription)?;
+                    }
+                    Ok(GroupReply::Member(
+                        groups.join(step, (&group, &member), presented, &subscription, &starts)?.into(),
+                    ))
+                })?
+            }
+            GroupCall::Call { group, member, progress, wait } => {
+                GroupReply::Member(self.progress(step, (&group, &member), &progress, wait)?.into())
+            }
+            GroupCall::News { .. } => GroupReply::Done,
+            GroupCall::EndCall { group, member, call, timeout } => {
+                self.end_call(step, &group, &member, call, timeout)?;
+                GroupReply::Done
+            }
+            GroupCall::Leave { group, member, progress, holds } => {
+                // A member that is fenced has nothing to commit, and another client may go on under its name.
+                let is_fenced =
+                    progress.is_some_and(|last| self.progress(step, (&group, &member), &last, Duration::ZERO).is_err());
+                let may_leave = !is_fenced || self.is_held(&group, &member);
+                GroupReply::Left(
+                    may_leave
+                        && if holds { self.hold(step, &group, &member) } else { self.leave(step, &group, &member) },
+                )
+            }
+            GroupCall::Commit { group, member, mut commits, caller } => {
+                commits.extend(self.left_out(&group, &commits));
+                let offsets = commits
+                    .iter()
+                    .map(|(_, it)| (&it.partition.topic, it.partition.partition, it.metadata.as_str()))
+                    .collect();
+                self.with_room(step, &group, &Addition { caller, member: None, offsets }, |groups, step| {
+                    groups.commit_offsets(step, (&group, member.as_ref()), &commits)?;
+                    Ok(GroupReply::Done)
+                })?
+            }
+            GroupCall::WriteOffsets { group, producer, number, offsets } => {
+                self.write_offsets(step, &group, producer, number, &offsets).map(|()| GroupReply::Done)?
+            }
+            GroupCall::EndTransaction { marker } => GroupReply::TransactionEnded(self.end_transaction(step, marker)),
+            GroupCall::Seal { producer } => GroupReply::Sealed(self.producers.seal(producer)?),
+            GroupCall::KafkaOffsets { group, call } => self.decide_offsets(step, &group, call)?,
+            GroupCall::Describe { group } => GroupReply::Described(self.describe(&group)),
+            GroupCall::Delete { group } => self.delete_group(step, &group).map(|()| GroupReply::Done)?,
+            GroupCall::DeleteOffsets { group, topic } => {
+                self.delete_offsets(step, &group, &topic).map(|()| GroupReply::Done)?
+            }
+            GroupCall::Kafka { group, call, caller } => {
+                GroupReply::Kafka(self.decide_kafka(step, &group, *call, caller)?)
+            }
+            GroupCall::ListForKafka => GroupReply::ListedForKafka(self.list_for_kafka()),
+            GroupCall::List => GroupReply::Listed(self.list()),
+            GroupCall::OffsetsByTopic => GroupReply::OffsetsByTopic(self.offsets()),
+        })
+    }
+
+    fn decide_offsets(&mut self, step: &mut Step, group: &GroupId, call: OffsetsCall) -> Result<GroupReply, Error> {
+        match call {
+            OffsetsCall::Pass(client) => Ok(GroupReply::Pass(self.producers.pass(&client))),
+            OffsetsCall::Commit(commit) => self.commit_for_kafka(step, group, commit).map(|()| GroupReply::Done),
+            OffsetsCall::Fetch { member, partitions } => {
+                self.fetch_for_kafka(group, &member, partitions).map(GroupReply::Fetched)
+            }
+            OffsetsCall::Delete(partitions) => self.delete_for_kafka(step, group, partitions).map(GroupReply::InUse),
+        }
+    }
+
+    fn progress(
+        &mut self,
+        step: &mut Step,
+        ids: (&GroupId, &MemberId),
+        progress: &Progress,
+        wait: Duration,
+    ) -> Result<MemberState, MemberError> {
+        let resume_at = |topic: &TopicName, partition: PartitionIndex, at: CursorPosition| {
+            progress.logs.resume_at(topic, partition, at.next_offset, at.leader_epoch)
+        };
+        self.call(step, ids, progress.presented, (&progress.acknowledged, &resume_at), wait)
+    }
+}

@@ -1,0 +1,94 @@
+//! The member that a request names, and whether it may commit or read offsets.
+
+use tidegate_model::error::{CommitError, Error, MemberError};
+use tidegate_types::{GroupId, MemberId, PartitionIndex, TopicId};
+use tokio::time::Instant;
+
+use crate::groups::all_groups::GroupCoordinator;
+use crate::groups::barrier::Phase;
+use crate::groups::kafka_calls::{KafkaMember, MemberProtocol};
+use crate::groups::state::{Group, GroupSubscription, Ownership};
+
+/// A Kafka client that gets its partitions from the coordinator.
+pub(super) struct Found<'g> {
+    pub(super) id: MemberId,
+    pub(super) group: &'g Group,
+    pub(super) subscription: &'g GroupSubscription,
+    pub(super) ownership: &'g Ownership,
+}
+
+impl Found<'_> {
+    fn stale(&self, is_transactional: bool) -> MemberError {
+        let is_classic = self.subscription.protocol == MemberProtocol::Classic;
+        if is_classic || is_transactional { MemberError::IllegalGeneration } else { MemberError::StaleEpoch }
+    }
+}
+
+impl GroupCoordinator {
+    /// Finds a member that has not left, whatever epoch the request has.
+    pub(super) fn find(&self, id: &GroupId, named: &KafkaMember) -> Result<Found<'_>, MemberError> {
+        let group = self.groups.get(id).ok_or_else(|| named.unknown())?;
+        let id = named.id(|instance| group.holder(instance))?;
+        let subscription = group.subscriptions.get(&id).filter(|subscription| !subscription.protocol.is_http());
+        let ownership = group.ownerships.get(&id).filter(|ownership| !ownership.is_held());
+
+        let (subscription, ownership) = subscription.zip(ownership).ok_or_else(|| named.unknown())?;
+        Ok(Found { id, group, subscription, ownership })
+    }
+
+    /// Checks that a Kafka client may commit offsets. At a barrier, this counts as a heartbeat.
+    ///
+    /// # Errors
+    /// [`Error::Member`]; [`CommitError::GroupNotFound`] for a plain commit with a generation.
+    pub(crate) fn check_kafka_commit(
+        &mut self,
+        now: Instant,
+        id: &GroupId,
+        named: &KafkaMember,
+        is_transactional: bool,
+        partitions: impl IntoIterator<Item = (TopicId, PartitionIndex)> + Clone,
+    ) -> Result<(), Error> {
+        // Kafka lets a client commit any partition. An HTTP member relies on being the only one that commits its own.
+        let has_http_owner = self.groups.get(id).is_some_and(|group| {
+            let mut owners = partitions.clone().into_iter().filter_map(|(topic, index)| group.owner(topic, index));
+            owners.any(|owner| group.is_http(owner))
+        });
+        // Producers from before KIP-447 do not name their consumer.
+        let is_old_producer = is_transactional && named.is_outsider();
+        match self.groups.get(id).map(Group::member_count) {
+            None | Some(0) if named.generation < 0 => return Ok(()),
+            None if is_transactional => return Err(MemberError::IllegalGeneration.into()),
+            None => return Err(CommitError::GroupNotFound(id.clone()).into()),
+            Some(_) if is_old_producer && !has_http_owner => return Ok(()),
+            Some(_) => {}
+        }
+
+        if let Some(barrier) = self.barrier(id) {
+            barrier.hear(named, now)?;
+            let is_early = barrier.phase == Phase::Completing && !is_transactional;
+            return if is_early { Err(MemberError::Rebalancing.into()) } else { Ok(()) };
+        }
+
+        // KIP-1251: an older epoch is good for the partitions that the member has had since then.
+        let found = self.find(id, named)?;
+        let Ownership { epoch, assigned_in, .. } = found.ownership;
+        let is_kept = |at| assigned_in.get(&at).is_some_and(|since| (*since..*epoch).contains(&named.generation));
+        if !has_http_owner && (named.generation == *epoch || partitions.into_iter().all(is_kept)) {
+            return Ok(());
+        }
+        Err(found.stale(is_transactional).into())
+    }
+
+    /// Checks the member that asks for committed offsets, if the request names one.
+    ///
+    /// # Errors
+    /// [`Error::Member`].
+    pub(crate) fn check_kafka_fetch(&self, id: &GroupId, named: &KafkaMember) -> Result<(), Error> {
+        if named.is_outsider() || self.groups.get(id).is_none_or(Group::is_classic) {
+            return Ok(());
+        }
+
+        let found = self.find(id, named)?;
+        if found.ownership.epoch == named.generation { Ok(()) } else { Err(found.stale(false).into()) }
+    }
+}

@@ -1,0 +1,129 @@
+//! Changes who assigns in a group, while its classic members keep their partitions.
+//!
+//! The record of the barrier is written first and deleted last, so it is there if the log ends within a conversion.
+
+use std::collections::{BTreeMap, HashSet};
+
+use tidegate_model::error::MemberError;
+use tidegate_model::metadata::image::MetadataImage;
+use tidegate_types::{GroupId, MemberId};
+
+use crate::groups::all_groups::{GroupCoordinator, Step};
+use crate::groups::assignor::Assignment;
+use crate::groups::barrier::consumer_protocol::ConsumerAssignment;
+use crate::groups::barrier::{Barrier, Participant};
+use crate::groups::kafka_calls::{CONSUMER, ClassicMember, MemberProtocol};
+use crate::groups::state::{GroupRecord, GroupSubscription, Ownership, partitions};
+
+/// A member of a barrier in the coordinator's terms.
+struct Converted {
+    member: MemberId,
+    subscription: GroupSubscription,
+    ownership: Ownership,
+}
+
+impl GroupCoordinator {
+    /// Takes the assignment over from the group's barrier, if it has one. A member of another protocol joins next.
+    ///
+    /// # Errors
+    /// [`MemberError::AssignedByClients`]. Nothing was changed.
+    pub(crate) fn end_barrier(&mut self, step: &mut Step, id: &GroupId) -> Result<(), MemberError> {
+        let Some(barrier) = self.groups.get(id).and_then(|group| group.barrier.as_ref()) else { return Ok(()) };
+        let converted = convert(barrier, &self.image).ok_or(MemberError::AssignedByClients)?;
+        for member in barrier.members.keys() {
+            self.waiting.decide(id, member.clone(), Err(MemberError::Rebalancing));
+        }
+
+        let members: Vec<_> = converted.iter().map(|converted| converted.member.clone()).collect();
+        self.change(id, step, |change| {
+            for Converted { member, subscription, ownership } in converted {
+                change.emit(GroupRecord::Subscription { member: member.clone(), value: Some(subscription) });
+                change.emit(GroupRecord::Target { member: member.clone(), value: Some(ownership.assigned.clone()) });
+                change.emit(GroupRecord::Ownership { member, value: Some(ownership) });
+            }
+            change.emit(GroupRecord::Barrier(None));
+        });
+        for member in members {
+            self.renew(step.now, id, &member, false);
+        }
+        Ok(())
+    }
+
+    /// Lets the members assign again, if all of them are classic and fit into one record.
+    pub(crate) fn return_to_barrier(&mut self, step: &mut Step, id: &GroupId) {
+        let Some(group) = self.groups.get(id).filter(|group| !group.subscriptions.is_empty()) else { return };
+        if group.subscriptions.values().any(|subscription| subscription.protocol != MemberProtocol::Classic) {
+            return;
+        }
+
+        let mut members = BTreeMap::new();
+        for (member, subscription) in &group.subscriptions {
+            let Some(ownership) = group.ownerships.get(member).filter(|it| !it.is_held()) else { continue };
+            let assignment = ConsumerAssignment::encode(&self.assigned_topics(&ownership.assigned));
+            let participant = Participant::new(classic(subscription), assignment, Some(ownership.epoch), step.now);
+            members.insert(member.clone(), participant);
+        }
+
+        let next = Barrier::preparing(CONSUMER.to_owned(), group.epoch.unwrap_or(0), members, step.now);
+        if next.check_room(0).is_ok() {
+            self.change_barrier(step, id, |barrier, _| *barrier = next);
+            self.change(id, step, |change| change.remove_all());
+        }
+    }
+}
+
+/// The members that have had a generation. `None` if the coordinator cannot assign in place of their leader.
+fn convert(barrier: &Barrier, image: &MetadataImage) -> Option<Vec<Converted>> {
+    let mut converted = Vec::new();
+    let mut taken = HashSet::new();
+    for (member, participant) in &barrier.members {
+        let wanted = barrier.subscription_of(participant, image)?;
+        let given = ConsumerAssignment::decode(&participant.assignment, image).ok()?;
+        let has_user_data = wanted.has_user_data || given.has_user_data;
+        let is_exclusive = partitions(&given.partitions).all(|partition| taken.insert(partition));
+        if !is_exclusive || !barrier.protocol_of(participant)?.is_replaceable(has_user_data) {
+            return None;
+        }
+
+        let Some(epoch) = participant.generation else { continue };
+        let subscription = participant.member.subscribed_to(&wanted);
+        let mut assigned = given.partitions;
+        let mut revoking = wanted.owned;
+
+        // Only subscribed topics are authorized. An assignment of others would show which partitions exist.
+        let subscribed =
+            HashSet::<_>::from_iter(wanted.topics.iter().filter_map(|name| Some(image.topic(name.as_str())?.id)));
+        for (topic, indexes) in assigned.extract_if(.., |topic, _| !subscribed.contains(topic)) {
+            indexes.iter().for_each(|index| _ = taken.remove(&(topic, *index)));
+            revoking.entry(topic).or_default().extend(indexes);
+        }
+
+        let ownership = Ownership { epoch, previous_epoch: epoch, assigned, revoking, ..Ownership::default() };
+        converted.push(Converted { member: member.clone(), subscription, ownership });
+    }
+
+    // In a cooperative rebalance, a member still uses the partitions that the leader has given to nobody.
+    for Converted { ownership, .. } in &mut converted {
+        let mut revoking = Assignment::new();
+        for (topic, partition) in partitions(&ownership.revoking).filter(|partition| taken.insert(*partition)) {
+            revoking.entry(topic).or_default().insert(partition);
+        }
+        ownership.revocation = if revoking.is_empty() { 0 } else { barrier.generation };
+        ownership.revoking = revoking;
+        ownership.note_epochs();
+        // The member may know any generation up to this one.
+        ownership.epoch = barrier.generation;
+    }
+    Some(converted)
+}
+
+fn classic(subscription: &GroupSubscription) -> ClassicMember {
+    ClassicMember {
+        instance_id: subscription.instance_id.clone(),
+        client_id: subscription.client_id.clone(),
+        client_host: subscription.client_host.clone(),
+        rebalance_timeout_ms: subscription.rebalance_timeout_ms,
+        session_timeout_ms: subscription.session_timeout_ms,
+        protocols: subscription.classic_protocols.clone(),
+    }
+}

@@ -1,0 +1,69 @@
+//! Kafka's clients as members.
+//!
+//! A group with only classic members has a [barrier](super::barrier). In any other group the coordinator
+//! [assigns](super::membership), to members of all three protocols.
+//!
+//! | file | subject |
+//! |---|---|
+//! | [`classic`] | classic members at a barrier |
+//! | [`consumer`] | members of KIP-848 |
+//! | [`mixed`] | classic members among others |
+//! | [`conversion`] | from a barrier to the coordinator's assignment, and back |
+//! | [`checks`] | the member that a request names, and whether it may commit |
+//! | [`describe`] | groups in Kafka's terms |
+
+mod checks;
+mod classic;
+mod consumer;
+mod conversion;
+mod describe;
+mod mixed;
+
+use tidegate_model::error::{Error, MemberError};
+use tidegate_model::security::principal::Principal;
+use tidegate_types::{GroupId, MemberId};
+
+use super::all_groups::{GroupCoordinator, Step};
+use super::kafka_calls::{KafkaCall, KafkaMember, KafkaReply};
+
+impl GroupCoordinator {
+    /// Decides a call of a Kafka client.
+    pub(super) fn decide_kafka(
+        &mut self,
+        step: &mut Step,
+        id: &GroupId,
+        call: KafkaCall,
+        caller: Option<Principal>,
+    ) -> Result<KafkaReply, Error> {
+        let is_mixed = self.groups.get(id).is_some_and(|group| !group.subscriptions.is_empty());
+        match call {
+            KafkaCall::Join { join, new_id } => {
+                let member = if join.member_id.is_empty() { Ok(new_id) } else { MemberId::new(&join.member_id) };
+                let member = member.map_err(|_| MemberError::Unnamed)?;
+                if is_mixed {
+                    return self.join_mixed(step, id, member, &join, caller);
+                }
+                self.join_barrier(step, id, member, join, caller)
+            }
+            KafkaCall::Sync(sync) if is_mixed => Ok(self.sync_mixed(step.now, id, sync)?),
+            KafkaCall::Sync(sync) => self.sync_barrier(step, id, sync, caller),
+            KafkaCall::Heartbeat(named) if is_mixed => Ok(self.heartbeat_mixed(step.now, id, &named)?),
+            KafkaCall::Heartbeat(named) => Ok(self.heartbeat_barrier(step.now, id, &named)?),
+            KafkaCall::Leave(all) => {
+                Ok(KafkaReply::Left(all.iter().map(|named| self.leave_named(step, id, named)).collect()))
+            }
+            KafkaCall::Consumer(beat) => self.consumer_heartbeat(step, id, beat, caller).map(KafkaReply::Consumer),
+            KafkaCall::Describe => Ok(KafkaReply::Described(self.describe_for_kafka(id))),
+        }
+    }
+
+    /// Removes a member of any protocol. An administrator names a static member by its instance id alone.
+    fn leave_named(&mut self, step: &mut Step, id: &GroupId, named: &KafkaMember) -> Result<(), MemberError> {
+        let group = self.groups.get(id).ok_or_else(|| named.unknown())?;
+        let member = match named.instance_id.as_ref().filter(|_| named.member_id.is_empty()) {
+            Some(instance) => group.holder(instance).cloned().ok_or(MemberError::Unnamed)?,
+            None => named.id(|instance| group.holder(instance))?,
+        };
+        if self.leave(step, id, &member) { Ok(()) } else { Err(MemberError::Unknown(member)) }
+    }
+}

@@ -1,0 +1,142 @@
+//! The groups as the state machine of a coordinator.
+
+use std::sync::Arc;
+
+use tidegate_model::error::Error;
+use tidegate_model::metadata::image::MetadataImage;
+use tidegate_types::{BatchHeader, Offset, Outcome, ProducerEpoch, Record};
+use tokio::time::Instant;
+
+use super::all_groups::{GroupCoordinator, Step};
+use super::calls::{GroupCall, GroupReply};
+use super::log_record::{self, GroupRecord, LogEntry};
+use crate::coordinator::wire::WireError;
+use crate::coordinator::{Answer, BatchKind, InternalTopic, Producers, StateMachine};
+use crate::json_messages;
+
+/// The topic with the state of all groups.
+pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
+
+json_messages!(GroupCall, GroupReply);
+
+impl StateMachine for GroupCoordinator {
+    /// As in Kafka.
+    const TOPIC: InternalTopic = InternalTopic {
+        name: OFFSETS_TOPIC,
+        partitions: 50,
+        config: &[("cleanup.policy", "compact"), ("segment.bytes", "104857600")],
+    };
+    const QUEUE: &'static str = "requests waiting for the coordinator of the group";
+
+    type Call = GroupCall;
+    type Reply = GroupReply;
+    type Effect = std::convert::Infallible;
+    type Record = LogEntry;
+
+    fn encode(entry: &LogEntry) -> (Vec<u8>, Option<Vec<u8>>) {
+        match entry {
+            LogEntry::Plain(group, record) => log_record::encode(group, record),
+            LogEntry::Pending { number, group, record, .. } => log_record::encode_in_step(group, record, *number),
+            LogEntry::Marker { .. } => (Vec::new(), None),
+        }
+    }
+
+    fn large_bytes(entry: &LogEntry) -> usize {
+        match entry {
+            LogEntry::Plain(_, GroupRecord::Barrier(Some(generation))) => generation.bytes(),
+            LogEntry::Plain(_, GroupRecord::Subscription { value: Some(subscription), .. }) => subscription.bytes(),
+            LogEntry::Plain(_, GroupRecord::Offset { value: Some(offset), .. })
+            | LogEntry::Pending { record: GroupRecord::Offset { value: Some(offset), .. }, .. } => {
+                offset.metadata.len()
+            }
+            _ => 0,
+        }
+    }
+
+    fn batch_kind(entry: &LogEntry) -> BatchKind {
+        match *entry {
+            LogEntry::Plain(..) => BatchKind::Plain,
+            LogEntry::Pending { stamp, .. } => BatchKind::Transactional(stamp),
+            LogEntry::Marker { marker, timestamp } => BatchKind::Marker { marker, timestamp },
+        }
+    }
+
+    fn note_written(&mut self, entries: &[LogEntry], first: Offset) {
+        let mut offset = first;
+        for entry in entries {
+            if let LogEntry::Pending { stamp, .. } = *entry {
+                self.producers.note_offset(stamp.into(), offset);
+            }
+            offset = offset.next();
+        }
+    }
+
+    fn note_producers(&mut self, producers: Vec<ProducerEpoch>) {
+        self.producers = Producers::with_epochs(producers);
+    }
+
+    fn replay(&mut self, batch: &BatchHeader, record: &Record<'_>) -> Result<(), WireError> {
+        let Some(key) = record.key else { return Ok(()) };
+        if batch.is_control() {
+            // The key has a version and a type, each of two bytes.
+            match key {
+                [_, _, 0, 0, ..] => self.replay_marker(batch.producer_id, Outcome::Abort),
+                [_, _, 0, 1, ..] => self.replay_marker(batch.producer_id, Outcome::Commit),
+                _ => {}
+            }
+            return Ok(());
+        }
+
+        let Some((group, entry)) = log_record::decode(key, record.value)? else { return Ok(()) };
+        if batch.is_transactional() {
+            let producer = ProducerEpoch { id: batch.producer_id, epoch: batch.producer_epoch };
+            let number = record.value.map_or(Ok(0), log_record::decode_step)?;
+            self.producers.note_records(producer, number, Some(&group), 1, record.timestamp);
+            self.producers.note_offset(producer, batch.first_offset());
+            self.groups.entry(group).or_default().apply_pending(producer.id, &entry);
+        } else {
+            self.apply(group, &entry, record.timestamp);
+        }
+        Ok(())
+    }
+
+    fn begin(&mut self, image: Arc<MetadataImage>, step: &mut Step) {
+        Self::begin(self, image, step);
+    }
+
+    fn refresh(&mut self, image: Arc<MetadataImage>, step: &mut Step) {
+        Self::refresh(self, image, step);
+    }
+
+    fn is_empty(&self) -> bool {
+        self.groups.is_empty()
+    }
+
+    fn answer(&mut self, call: GroupCall, step: &mut Step) -> Result<Answer<GroupReply>, Error> {
+        if let GroupCall::News { group, member, call, wait } = &call
+            && let Some(change) = self.news(group.clone(), member.clone(), *call)
+        {
+            return Ok(Answer::After { change, at_most: *wait, reply: GroupReply::Done });
+        }
+        self.decide(step, call).map(Answer::Now)
+    }
+
+    /// The only effects are the replies to requests that wait at a barrier. They need no task.
+    fn take_effects(&mut self) -> Vec<Self::Effect> {
+        self.waiting.send();
+        Vec::new()
+    }
+
+    fn is_repeatable(call: &GroupCall) -> bool {
+        use GroupCall::{Commit, Delete, DeleteOffsets, Leave};
+        !matches!(call, Leave { .. } | Commit { .. } | Delete { .. } | DeleteOffsets { .. })
+    }
+
+    fn expire(&mut self, step: &mut Step) {
+        Self::expire(self, step);
+    }
+
+    fn next_check(&self) -> Option<Instant> {
+        Self::next_check(self)
+    }
+}

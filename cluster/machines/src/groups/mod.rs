@@ -1,0 +1,68 @@
+//! Consumer groups: their members share the partitions of topics, and commit offsets.
+//!
+//! The state of a group is in one partition of `__consumer_offsets`, in Kafka's format. The leader of that partition is
+//! the group's coordinator.
+//!
+//! | file | subject |
+//! |---|---|
+//! | [`state`] | the state of a group, changed only by records |
+//! | [`membership`] | joining, leaving, and passing partitions on |
+//! | [`assignor`] | who gets which partitions |
+//! | [`all_groups`] | all groups of a partition, and the time limits of members |
+//! | [`offsets`], [`awaited`] | committing offsets; the first offsets in new topics |
+//! | [`transactions`] | offsets that are pending until their marker |
+//! | [`kafka`], [`kafka_calls`] | Kafka's clients as members; their calls |
+//! | [`barrier`] | groups in which a classic member assigns |
+//! | [`kafka_offsets`] | the offsets of Kafka's clients |
+//! | [`owners`], [`holdings`] | the user for whom a group counts, and its limit |
+//! | [`admin`] | looking at groups, and changing offsets from outside |
+//! | [`cursor`] | a member's positions, which the client keeps |
+//! | [`log_record`] | the records in the log |
+//! | [`calls`], [`member_state`], [`offsets_by_topic`] | the calls to a coordinator, from this node or another one |
+//! | [`machine`] | all of this as the state machine of a [coordinator](crate::coordinator) |
+
+mod admin;
+mod all_groups;
+pub mod assignor;
+mod awaited;
+mod barrier;
+mod calls;
+mod cursor;
+mod holdings;
+mod kafka;
+mod kafka_calls;
+mod kafka_offsets;
+mod log_record;
+mod machine;
+mod member_state;
+mod membership;
+mod offsets;
+mod offsets_by_topic;
+mod owners;
+mod state;
+mod transactions;
+
+pub use self::admin::{GroupDescription, GroupState, GroupSummary, MemberDescription, OffsetCommit};
+pub use self::all_groups::GroupCoordinator;
+pub use self::barrier::consumer_protocol::ConsumerSubscription;
+pub use self::calls::{GroupCall, GroupReply, Progress};
+pub use self::cursor::CursorPosition;
+pub use self::cursor::GroupCursor;
+pub use self::holdings::Holdings;
+pub use self::kafka_calls::{
+    AssignedTopic, ClassicJoin, ClassicJoined, ClassicMember, ClassicProtocol, ClassicSync, ClassicSynced,
+    ConsumerDescription, ConsumerHeartbeat, ConsumerState, GenerationMember, JoinOutcome, KafkaGroup,
+    KafkaGroupDescription, KafkaMember, MemberProtocol,
+};
+pub use self::kafka_calls::{CONSUMER, KafkaCall, KafkaReply};
+pub use self::kafka_offsets::{FetchedOffset, KafkaOffset};
+pub use self::kafka_offsets::{KafkaCommit, OffsetsCall};
+pub use self::machine::OFFSETS_TOPIC;
+pub use self::member_state::{MemberState, MemberTimeout, OwnedPartition, Position};
+pub use self::membership::{MemberEpoch, compile};
+pub use self::offsets_by_topic::OffsetsByTopic;
+pub use self::state::{CommittedOffset, GroupSubscription};
+pub use self::transactions::TransactionalOffsets;
+
+#[cfg(test)]
+mod tests;

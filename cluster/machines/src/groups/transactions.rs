@@ -1,0 +1,165 @@
+//! Offsets in transactions. They are checked when they become pending, and their marker commits or drops them.
+//!
+//! A pending offset locks its partition: no member gets the partition, and no acknowledgement, condition or deletion
+//! passes. So the check still holds at the commit.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use tidegate_model::error::{CommitError, Error, TransactionError};
+use tidegate_model::log_state::LogStates;
+use tidegate_model::marker::Marker;
+use tidegate_model::security::principal::Principal;
+use tidegate_types::{GroupId, MemberId, Offset, Outcome, ProducerEpoch, Timestamp, TopicId, TopicPartition};
+
+use super::admin::OffsetCommit;
+use super::all_groups::{GroupCoordinator, Step};
+use super::log_record::LogEntry;
+use super::membership::MemberEpoch;
+use super::owners::Addition;
+use super::state::{CommittedOffset, Group, GroupRecord};
+
+/// The offsets of one group in one step of a transaction.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct TransactionalOffsets {
+    /// `None` for a group without members.
+    pub member: Option<(MemberId, MemberEpoch)>,
+    /// Whether the group may also be before the expected offsets.
+    pub is_cumulative: bool,
+    pub commits: Vec<(TopicId, OffsetCommit)>,
+    /// The logs of a member's partitions.
+    pub logs: LogStates,
+    pub caller: Option<Principal>,
+}
+
+impl TransactionalOffsets {
+    /// Checks the condition of one partition. The transaction's own pending offset counts as committed.
+    fn check(&self, group: &Group, producer_id: i64, topic_id: TopicId, commit: &OffsetCommit) -> Result<(), Error> {
+        let TopicPartition { topic, partition } = &commit.partition;
+        let current = match group.pending_at(topic, *partition) {
+            [] => group.committed(topic, topic_id, *partition),
+            [own] if own.producer_id == producer_id => Some(&own.offset),
+            _ => return Err(TransactionError::Conflict.into()),
+        };
+
+        let current = current.map(|at| self.logs.resume_at(topic, *partition, at.next_offset, at.leader_epoch));
+        let reached = current.unwrap_or(Offset::ZERO);
+        let holds = |expected| if self.is_cumulative { reached <= expected } else { reached == expected };
+        if commit.expected.is_none_or(holds) {
+            return Ok(());
+        }
+        Err(CommitError::OffsetChanged { partition: commit.partition.clone(), current }.into())
+    }
+}
+
+impl GroupCoordinator {
+    /// Makes all offsets pending, or none. A copy of an earlier step changes nothing.
+    ///
+    /// # Errors
+    /// [`Error::Commit`], [`Error::Transaction`], [`Error::Overloaded`].
+    pub(super) fn write_offsets(
+        &mut self,
+        step: &mut Step,
+        id: &GroupId,
+        producer: ProducerEpoch,
+        number: u32,
+        offsets: &TransactionalOffsets,
+    ) -> Result<(), Error> {
+        if !self.producers.is_new(producer, number)? {
+            return Ok(());
+        }
+
+        let TransactionalOffsets { member, commits, caller, .. } = offsets;
+        let missing = Group::default();
+        let group = self.groups.get(id).unwrap_or(&missing);
+        group.check_committer(member.as_ref(), commits)?;
+        for (topic_id, commit) in commits {
+            if self.name(*topic_id).is_none() {
+                return Err(CommitError::OffsetChanged { partition: commit.partition.clone(), current: None }.into());
+            }
+            offsets.check(group, producer.id, *topic_id, commit)?;
+        }
+        if commits.is_empty() {
+            return Ok(());
+        }
+
+        let records = Vec::from_iter(commits.iter().map(|(topic_id, commit)| record(*topic_id, commit, step.wall)));
+        let added = commits.iter().map(|(_, it)| (&it.partition.topic, it.partition.partition, it.metadata.as_str()));
+        let addition = Addition { caller: caller.clone(), member: None, offsets: added.collect() };
+        self.make_pending(step, id, (producer, number), &addition, records)
+    }
+
+    /// Writes checked offsets in the step of a transaction with this number, if their owner has room.
+    pub(super) fn make_pending(
+        &mut self,
+        step: &mut Step,
+        id: &GroupId,
+        (producer, number): (ProducerEpoch, u32),
+        addition: &Addition<'_>,
+        records: Vec<GroupRecord>,
+    ) -> Result<(), Error> {
+        let growth = addition.growth(self.groups.get(id).unwrap_or(&Group::default()), Some(producer.id));
+        self.with_growth(step, id, &growth, |groups, step| {
+            groups.change(id, step, |change| {
+                // The owner of a new group is stored with its epoch.
+                if change.group.epoch.is_none() {
+                    change.emit(GroupRecord::Epoch { value: Some(0), owner: None });
+                }
+                for record in &records {
+                    change.group.apply_pending(producer.id, record);
+                }
+            });
+            Ok(())
+        })?;
+
+        let stamp = self.producers.note_records(producer, number, Some(id), records.len(), step.wall);
+        let entry = |record| LogEntry::Pending { stamp, number, group: id.clone(), record };
+        step.records.extend(records.into_iter().map(entry));
+        Ok(())
+    }
+
+    /// Writes a marker if its transaction is open, and does what has waited for it. Returns whether it was open.
+    pub(super) fn end_transaction(&mut self, step: &mut Step, marker: Marker) -> bool {
+        let Some(open) = self.producers.end(marker) else { return false };
+        step.records.push(LogEntry::Marker { marker, timestamp: open.written_at });
+
+        let image = Arc::clone(&self.image);
+        let wall = step.wall;
+        for id in &open.groups {
+            if self.change(id, step, |change| change.group.apply_marker(marker.producer.id, marker.outcome)) {
+                self.change(id, step, |change| change.follow_members(&image, wall));
+                self.complete_offsets(step, id);
+                self.wake_members(id);
+            }
+
+            let is_unused =
+                |group: &Group| group.epoch == Some(0) && group.offsets.is_empty() && group.awaited.is_empty();
+            if self.groups.get(id).is_some_and(is_unused) {
+                // The transaction has created the group. It stays if another one has pending offsets there.
+                let _ = self.delete_group(step, id);
+            }
+        }
+        true
+    }
+
+    /// Applies a marker of the log.
+    pub(super) fn replay_marker(&mut self, producer_id: i64, outcome: Outcome) {
+        for id in self.producers.open.remove(&producer_id).into_iter().flat_map(|open| open.groups) {
+            self.groups.entry(id).or_default().apply_marker(producer_id, outcome);
+        }
+    }
+}
+
+fn record(topic_id: TopicId, commit: &OffsetCommit, committed_at: Timestamp) -> GroupRecord {
+    let OffsetCommit { partition: at, next_offset, leader_epoch, metadata, .. } = commit.clone();
+    let value = CommittedOffset {
+        next_offset,
+        leader_epoch,
+        metadata,
+        committed_at,
+        topic_id,
+        dropped_at: None,
+        kafka_offset: None,
+    };
+    GroupRecord::Offset { topic: at.topic, partition: at.partition, value: Some(value) }
+}

@@ -1,0 +1,281 @@
+//! The rules that give a partition its in-sync replicas and its leader. They follow KIP-966.
+//!
+//! The in-sync replicas and the eligible replicas had all acknowledged records. Only they are elected, unless the
+//! election is unclean. An eligible replica that has restarted is elected only by [evidence](super::evidence).
+//!
+//! | election | when | leader |
+//! |---|---|---|
+//! | offline | the leader is fenced or resigns, or there is none | the first in sync, else the first eligible replica |
+//! | shutdown | the leader stops or is drained | the first other replica that is in sync |
+//! | reassignment | a move has removed the leader | the first new replica |
+//! | preferred | on request, or at an interval | the first replica, if it is in sync |
+//! | unclean | none of the above, on request or by config | the online replica with the longest log |
+//!
+//! A drained node is elected only if no other node can be.
+
+use std::collections::BTreeMap;
+
+use tidegate_model::metadata::command::RequestedElection;
+use tidegate_model::metadata::evidence::{Doubt, Evidence, Floor, LogTip, Verdict};
+use tidegate_model::metadata::image::{Node, NodeState, PartitionState};
+use tidegate_types::{LeaderEpoch, NodeId, TopicConfig, TopicPartition};
+
+/// A decision of the controller, for metrics and the log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Effect {
+    /// A node that did not answer was fenced.
+    Fenced,
+    /// A partition has a new leader.
+    Elected {
+        /// The partition.
+        partition: TopicPartition,
+        /// The new leader.
+        leader: NodeId,
+        /// The cause.
+        kind: ElectionKind,
+    },
+    /// This number of replicas has left the in-sync replicas of a partition.
+    InSyncShrunk(usize),
+    /// This number of replicas has joined the in-sync replicas of a partition.
+    InSyncExpanded(usize),
+}
+
+/// The cause of an election.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ElectionKind {
+    /// The leader was fenced, or there was none.
+    Offline,
+    /// The leader is no replica any more.
+    Reassignment,
+    /// The first replica was asked for.
+    Preferred,
+    /// The leader stops or is drained.
+    Shutdown,
+    /// No replica with all acknowledged records is online.
+    Unclean,
+}
+
+impl ElectionKind {
+    /// The name in metrics.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Offline => "offline",
+            Self::Reassignment => "reassignment",
+            Self::Preferred => "preferred",
+            Self::Shutdown => "shutdown",
+            Self::Unclean => "unclean",
+        }
+    }
+}
+
+/// What the rules depend on besides the partition.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Rules<'a> {
+    pub(super) nodes: &'a BTreeMap<NodeId, Node>,
+    pub(super) config: &'a TopicConfig,
+}
+
+impl Rules<'_> {
+    /// The state of a new partition. It is empty, so all replicas have all its records.
+    pub(super) fn new_partition(&self, replicas: &[NodeId]) -> PartitionState {
+        let mut partition = PartitionState {
+            replicas: replicas.to_vec(),
+            in_sync: replicas.to_vec(),
+            leader: None,
+            leader_epoch: LeaderEpoch::ZERO,
+            partition_epoch: 0,
+            eligible: Vec::new(),
+            moving: None,
+            evidence: Evidence::default(),
+        };
+        self.settle(&mut partition, None);
+
+        partition.evidence.is_unconfirmed &= !partition.eligible.is_empty();
+        PartitionState { leader_epoch: LeaderEpoch::ZERO, ..partition }
+    }
+
+    /// Makes a partition follow the rules. Returns the cause if it has a new leader.
+    pub(super) fn settle(
+        &self,
+        partition: &mut PartitionState,
+        requested: Option<RequestedElection>,
+    ) -> Option<ElectionKind> {
+        let has_successor = partition.in_sync.iter().any(|node| self.is_online(*node));
+        let leader = partition.leader;
+        leave_in_sync(partition, |node| match self.state(node) {
+            NodeState::Online => false,
+            NodeState::Fenced => true,
+            NodeState::Stopping => has_successor || Some(node) != leader,
+        });
+        finish_move(partition);
+        self.tidy_evidence(partition);
+
+        let elected = self.choose(partition, requested);
+        match elected {
+            Some((leader, kind)) => elect(partition, leader, kind),
+            None => partition.leader = partition.leader.filter(|leader| partition.in_sync.contains(leader)),
+        }
+        self.tidy_evidence(partition);
+        elected.map(|(_, kind)| kind)
+    }
+
+    /// Takes the word of the leader that its in-sync replicas have `tip`. If they are enough, the high watermark moves
+    /// without the others.
+    pub(super) fn confirm(&self, partition: &mut PartitionState, tip: LogTip) {
+        if partition.in_sync.len() >= partition.in_sync_min(self.config) {
+            partition.eligible.clear();
+            partition.evidence.is_unconfirmed = false;
+            partition.evidence.floor = Some(Floor { leader_epoch: partition.leader_epoch, tip });
+        }
+    }
+
+    /// Removes the evidence that no longer applies.
+    fn tidy_evidence(&self, partition: &mut PartitionState) {
+        let lacking = partition.in_sync_min(self.config).saturating_sub(partition.in_sync.len());
+        let PartitionState { evidence, eligible, replicas, leader, .. } = partition;
+        let may_join = |node: &&NodeId| self.is_online(**node) && evidence.doubts.get(node) != Some(&Doubt::Lost);
+        evidence.is_short = leader.is_some() && eligible.iter().filter(may_join).count() < lacking;
+
+        evidence.doubts.retain(|node, _| eligible.contains(node));
+        evidence.reports.retain(|node, _| leader.is_none() && replicas.contains(node) && self.is_online(*node));
+        evidence.is_unconfirmed = replicas.len() > 1 && (evidence.is_unconfirmed || !eligible.is_empty());
+    }
+
+    /// The new leader, if there is to be one.
+    fn choose(
+        &self,
+        partition: &PartitionState,
+        requested: Option<RequestedElection>,
+    ) -> Option<(NodeId, ElectionKind)> {
+        let best = self.first_online(partition, &partition.in_sync);
+        let Some(leader) = partition.leader.filter(|leader| partition.in_sync.contains(leader)) else {
+            let kind = match partition.leader {
+                Some(former) if !partition.replicas.contains(&former) => ElectionKind::Reassignment,
+                Some(former) if self.state(former) == NodeState::Stopping => ElectionKind::Shutdown,
+                _ => ElectionKind::Offline,
+            };
+            let elected = best.map(|node| (node, kind)).or_else(|| self.choose_eligible(partition, kind));
+            return elected.or_else(|| Some((self.choose_unclean(partition, requested)?, ElectionKind::Unclean)));
+        };
+        let best = best.filter(|best| *best != leader && self.is_available(*best))?;
+        if !self.is_available(leader) {
+            return Some((best, ElectionKind::Shutdown));
+        }
+        (requested == Some(RequestedElection::Preferred) && partition.replicas.first() == Some(&best))
+            .then_some((best, ElectionKind::Preferred))
+    }
+
+    /// The new leader of a partition without in-sync replicas. `kind` is the cause if that replica has all records.
+    fn choose_eligible(&self, partition: &PartitionState, kind: ElectionKind) -> Option<(NodeId, ElectionKind)> {
+        let doubts = &partition.evidence.doubts;
+        let trusted: Vec<_> = partition.eligible.iter().copied().filter(|node| !doubts.contains_key(node)).collect();
+        if let Some(node) = self.first_online(partition, &trusted) {
+            return Some((node, kind));
+        }
+
+        // An operator has recovered the cluster from this replica.
+        if let [last] = partition.eligible[..]
+            && partition.evidence.unclean_epoch > Some(partition.leader_epoch)
+            && self.is_online(last)
+            && doubts.get(&last) != Some(&Doubt::Lost)
+        {
+            return Some((last, ElectionKind::Unclean));
+        }
+
+        // The only replica has nothing to be compared with.
+        if let [only] = partition.replicas[..] {
+            match doubts.get(&only).filter(|_| self.is_online(only))? {
+                Doubt::Restarted => return Some((only, kind)),
+                Doubt::Unsure => return Some((only, ElectionKind::Unclean)),
+                Doubt::Lost => {}
+            }
+        }
+
+        let (node, kind) = match partition.evidence.verdict(&partition.replicas, &partition.eligible) {
+            Verdict::Complete(node) => (node, kind),
+            Verdict::Best(node) => (node, ElectionKind::Unclean),
+            Verdict::Awaits(_) | Verdict::Gone => return None,
+        };
+        Some((node, kind))
+    }
+
+    /// The leader that an operator or the topic's config asks for, although it may lack records.
+    fn choose_unclean(&self, partition: &PartitionState, requested: Option<RequestedElection>) -> Option<NodeId> {
+        let reports = &partition.evidence.reports;
+        let have_reported = partition.replicas.iter().all(|node| !self.is_online(*node) || reports.contains_key(node));
+        let may_lose = requested == Some(RequestedElection::Unclean) || (self.config.unclean_election && have_reported);
+
+        let longest = partition.evidence.longest(&partition.replicas);
+        longest.or_else(|| self.first_online(partition, &partition.replicas)).filter(|_| may_lose)
+    }
+
+    /// The first replica among `candidates` that is online. Drained nodes come last.
+    fn first_online(&self, partition: &PartitionState, candidates: &[NodeId]) -> Option<NodeId> {
+        let online =
+            partition.replicas.iter().copied().filter(|node| candidates.contains(node) && self.is_online(*node));
+        online.min_by_key(|node| !self.is_available(*node))
+    }
+
+    fn state(&self, node: NodeId) -> NodeState {
+        self.nodes.get(&node).map_or(NodeState::Fenced, |node| node.state)
+    }
+
+    fn is_online(&self, node: NodeId) -> bool {
+        self.state(node) == NodeState::Online
+    }
+
+    fn is_available(&self, node: NodeId) -> bool {
+        self.nodes.get(&node).is_some_and(Node::is_available)
+    }
+}
+
+/// Makes a replica the leader, in a new epoch.
+pub(super) fn elect(partition: &mut PartitionState, leader: NodeId, kind: ElectionKind) {
+    join_in_sync(partition, leader);
+    partition.leader = Some(leader);
+    partition.leader_epoch = LeaderEpoch::new(partition.leader_epoch.get().saturating_add(1));
+    partition.evidence.is_unconfirmed = true;
+
+    if kind == ElectionKind::Unclean {
+        partition.eligible.clear();
+        partition.evidence.floor = None;
+        partition.evidence.unclean_epoch = Some(partition.leader_epoch);
+    }
+}
+
+/// Notes that a replica may lack acknowledged records. It leaves the in-sync replicas.
+pub(super) fn distrust(partition: &mut PartitionState, node: NodeId, doubt: Doubt) {
+    leave_in_sync(partition, |replica| replica == node);
+    partition.evidence.doubt(node, doubt);
+}
+
+/// Ends the move of a partition if all its new replicas are in sync.
+fn finish_move(partition: &mut PartitionState) {
+    let in_sync = &partition.in_sync;
+    if let Some(moved) = partition.moving.take_if(|moving| moving.target.iter().all(|node| in_sync.contains(node))) {
+        set_replicas(partition, moved.target);
+    }
+}
+
+/// Replaces the replicas of a partition. Nodes that are no replicas any more are neither in sync nor eligible.
+pub(super) fn set_replicas(partition: &mut PartitionState, replicas: Vec<NodeId>) {
+    partition.in_sync = replicas.iter().copied().filter(|node| partition.in_sync.contains(node)).collect();
+    partition.eligible.retain(|node| replicas.contains(node));
+    partition.replicas = replicas;
+}
+
+/// Adds a replica to the in-sync replicas, which are in the order of the replicas.
+pub(super) fn join_in_sync(partition: &mut PartitionState, node: NodeId) {
+    partition.in_sync = partition
+        .replicas
+        .iter()
+        .copied()
+        .filter(|replica| *replica == node || partition.in_sync.contains(replica))
+        .collect();
+    partition.eligible.retain(|eligible| *eligible != node);
+}
+
+/// Takes replicas out of the in-sync replicas. They stay eligible until the high watermark may move without them.
+pub(super) fn leave_in_sync(partition: &mut PartitionState, is_leaving: impl Fn(NodeId) -> bool) {
+    partition.eligible.extend(partition.in_sync.extract_if(.., |node| is_leaving(*node)));
+}

@@ -1,0 +1,108 @@
+//! Chooses the nodes for new replicas. The result depends only on the metadata, and on the limits of the nodes.
+//!
+//! The first criterion that tells two brokers apart decides:
+//! 1. Brokers that can open another partition come first, and among them those that are online and not drained.
+//! 2. The replicas of a partition are in as many racks as possible. A broker without a rack is a rack of its own.
+//! 3. The leaders and the replicas of the topic are spread evenly.
+//! 4. The partitions of one leader have different second replicas, so that its failure loads several nodes.
+//! 5. The leaders and the replicas of the cluster are spread evenly.
+
+use std::collections::BTreeMap;
+
+use tidegate_model::metadata::image::{MetadataImage, Node};
+use tidegate_types::{NodeId, TopicId};
+
+/// How often a broker is the preferred leader, and how often a replica.
+#[derive(Debug, Clone, Copy, Default)]
+struct Load {
+    leaders: usize,
+    replicas: usize,
+}
+
+#[derive(Debug)]
+struct Broker<'a> {
+    node: &'a Node,
+    of_topic: Load,
+    of_cluster: Load,
+    /// How often the broker is the second replica of a partition of the cluster, by the first.
+    seconds: BTreeMap<NodeId, usize>,
+}
+
+/// Places replicas of one topic.
+#[derive(Debug)]
+pub struct Placement<'a> {
+    brokers: BTreeMap<NodeId, Broker<'a>>,
+    limits: BTreeMap<NodeId, usize>,
+}
+
+impl<'a> Placement<'a> {
+    /// Begins with the replicas of the cluster. `topic` is `None` for a new topic.
+    pub fn new(image: &'a MetadataImage, topic: Option<TopicId>) -> Self {
+        let broker =
+            |node| Broker { node, of_topic: Load::default(), of_cluster: Load::default(), seconds: BTreeMap::new() };
+        let mut placement = Self {
+            brokers: image.brokers().map(|node| (node.node_id, broker(node))).collect(),
+            limits: BTreeMap::new(),
+        };
+        for (of, _, partition) in image.partitions() {
+            let replicas = partition.target_replicas();
+            (0..replicas.len()).for_each(|place| placement.count(replicas, place, Some(of.id) == topic));
+        }
+        placement
+    }
+
+    /// Sets the most partitions that each node can open. Other nodes have no limit.
+    #[must_use]
+    pub fn within(self, limits: BTreeMap<NodeId, usize>) -> Self {
+        Self { limits, ..self }
+    }
+
+    /// The replicas of `count` new partitions. A partition gets fewer than `replication_factor` if there are fewer
+    /// brokers.
+    pub fn partitions(&mut self, count: usize, replication_factor: u16) -> Vec<Vec<NodeId>> {
+        (0..count).map(|_| self.extend(Vec::new(), replication_factor)).collect()
+    }
+
+    /// Adds replicas to those of a partition until it has `replication_factor`, or one on each broker.
+    pub fn extend(&mut self, mut replicas: Vec<NodeId>, replication_factor: u16) -> Vec<NodeId> {
+        while replicas.len() < usize::from(replication_factor) {
+            let Some(next) = self.best(&replicas) else { break };
+            replicas.push(next);
+            self.count(&replicas, replicas.len() - 1, true);
+        }
+        replicas
+    }
+
+    fn best(&self, replicas: &[NodeId]) -> Option<NodeId> {
+        let racks: Vec<_> = replicas.iter().filter_map(|node| self.brokers.get(node)?.node.rack.as_ref()).collect();
+        let cost = |broker: &&Broker<'_>| {
+            let topic = broker.of_topic;
+            let cluster = broker.of_cluster;
+            let in_rack = racks.iter().filter(|rack| Some(**rack) == broker.node.rack.as_ref()).count();
+            let load = match replicas {
+                [] => [topic.leaders, cluster.leaders, topic.replicas, cluster.replicas],
+                // Leaders are left out: they are spread evenly by themselves, and are not all placed yet.
+                [leader, others @ ..] => {
+                    let seconds = broker.seconds.get(leader).copied().filter(|_| others.is_empty()).unwrap_or(0);
+                    [topic.replicas - topic.leaders, seconds, topic.leaders, cluster.replicas]
+                }
+            };
+            let is_full = self.limits.get(&broker.node.node_id).is_some_and(|most| cluster.replicas >= *most);
+            (is_full, !broker.node.is_available(), in_rack, load)
+        };
+        let others = self.brokers.values().filter(|broker| !replicas.contains(&broker.node.node_id));
+        others.min_by_key(cost).map(|broker| broker.node.node_id)
+    }
+
+    /// Counts the replica at `place` of a partition.
+    fn count(&mut self, replicas: &[NodeId], place: usize, is_of_topic: bool) {
+        let Some(broker) = self.brokers.get_mut(&replicas[place]) else { return };
+        for load in [Some(&mut broker.of_cluster), is_of_topic.then_some(&mut broker.of_topic)].into_iter().flatten() {
+            load.leaders += usize::from(place == 0);
+            load.replicas += 1;
+        }
+        if place == 1 {
+            *broker.seconds.entry(replicas[0]).or_default() += 1;
+        }
+    }
+}

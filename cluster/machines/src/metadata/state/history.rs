@@ -1,0 +1,83 @@
+//! The commands that let readers notice a change of a topic's past.
+
+use std::sync::Arc;
+
+use tidegate_model::metadata::command::CommandRejection;
+use tidegate_model::metadata::history::HistoryChange;
+use tidegate_model::metadata::image::Topic;
+use tidegate_storage::kv::MetadataKey;
+use tidegate_types::{LeaderEpoch, Timestamp, TopicId};
+
+use super::{Changes, MetadataState};
+
+/// 34 years. A clock that is far ahead leaves half of all epochs.
+const AGE_SECONDS_MAX: i32 = i32::MAX / 2;
+/// The start of 2026, before which no topic was created.
+const FIRST_CREATION: Timestamp = Timestamp::from_millis(1_767_225_600_000);
+
+/// The seconds from `since` to `now`, as an epoch.
+fn age(since: Timestamp, now: Timestamp) -> LeaderEpoch {
+    let seconds = now.millis().saturating_sub(since.millis()).max(0) / 1_000;
+    LeaderEpoch::new(i32::try_from(seconds).unwrap_or(i32::MAX).min(AGE_SECONDS_MAX))
+}
+
+impl MetadataState {
+    /// The leader epoch in which a new topic begins: above those of a deleted topic with its name, and of the saved
+    /// topic that it restores. Kafka's clients ignore metadata with a known id and a lower epoch.
+    pub(super) fn first_epoch(&self, topic: &Topic, is_restored: bool) -> LeaderEpoch {
+        let after_deleted = self.image.retired_names.first_epoch(&topic.name);
+        if is_restored {
+            return after_deleted.max(age(FIRST_CREATION, topic.created_at));
+        }
+        after_deleted
+    }
+
+    pub(super) fn alter_history(
+        &mut self,
+        id: TopicId,
+        change: &HistoryChange,
+    ) -> Result<MetadataKey, CommandRejection> {
+        let mut topic = Topic::clone(self.topic(id).ok_or(CommandRejection::TopicNotFound)?);
+        let history = Arc::make_mut(&mut topic.history);
+
+        match change {
+            HistoryChange::BeginRestore { saved_id } => {
+                history.is_restoring = true;
+                if self.image.topic_by_id(*saved_id).is_none() {
+                    history.kept_id = Some(*saved_id);
+                }
+            }
+            HistoryChange::FinishRestore(saved) if history.is_restoring => {
+                history.is_restoring = false;
+                history.sources = saved.logs.iter().filter(|log| log.id != id).cloned().collect();
+                history.restored_in = topic.partitions.iter().map(|partition| partition.leader_epoch).collect();
+                for (partition, removed) in &saved.removed {
+                    history.raise_floor(*partition, removed.tombstone_floor).holes.clone_from(&removed.holes);
+                }
+            }
+            HistoryChange::FinishRestore(_) => {}
+            HistoryChange::RemoveTombstones { partition, last } => history.remove_tombstones(*partition, *last),
+        }
+
+        self.put_topic(Arc::new(topic));
+        Ok(MetadataKey::Topic(id))
+    }
+
+    pub(super) fn age_leader_epochs(&mut self, now: Timestamp, changes: &mut Changes) {
+        for topic in self.image_mut().topics.values_mut() {
+            let is_restored = topic.history.kept_id.is_some();
+            let own_age = topic.history.first_epoch.get().saturating_add(age(topic.created_at, now).get());
+            let saved_age = if is_restored { age(FIRST_CREATION, now) } else { LeaderEpoch::ZERO };
+            let age = saved_age.max(LeaderEpoch::new(own_age.min(AGE_SECONDS_MAX)));
+
+            for partition in &mut Arc::make_mut(topic).partitions {
+                // A recovery has announced the next epoch already.
+                let is_announced = partition.evidence.unclean_epoch > Some(partition.leader_epoch);
+                if partition.leader.is_none() && !is_announced {
+                    partition.leader_epoch = partition.leader_epoch.max(age);
+                }
+            }
+            changes.add(MetadataKey::Topic(topic.id));
+        }
+    }
+}

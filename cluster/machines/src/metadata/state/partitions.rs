@@ -1,0 +1,313 @@
+//! The commands about partitions: in-sync replicas, requested elections, reassignments.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use tidegate_model::metadata::command::{CommandRejection, InSyncChange, LogReport, PartitionId, RequestedElection};
+use tidegate_model::metadata::evidence::Doubt;
+use tidegate_model::metadata::image::{PartitionMove, PartitionState, Reassignment, Topic};
+use tidegate_storage::kv::MetadataKey;
+use tidegate_types::{LeaderEpoch, NodeId, PartitionIndex, TopicConfig, TopicId, TopicPartition};
+
+use super::{Changes, MetadataState};
+use crate::metadata::election::{
+    Effect, ElectionKind, Rules, distrust, elect, join_in_sync, leave_in_sync, set_replicas,
+};
+
+/// Reassignments that have ended and are remembered.
+const ENDED_REASSIGNMENTS_MAX: usize = 100;
+
+impl MetadataState {
+    /// The state of a topic's new partitions with these replicas.
+    pub(super) fn new_partitions(
+        &self,
+        assignments: &[Vec<NodeId>],
+        topic: &Topic,
+    ) -> Result<Vec<PartitionState>, CommandRejection> {
+        if assignments.is_empty() {
+            return Err(CommandRejection::BadAssignment);
+        }
+        let rules = self.rules(&topic.config);
+        let new =
+            |replicas| PartitionState { leader_epoch: topic.history.first_epoch, ..rules.new_partition(replicas) };
+        assignments.iter().map(|replicas| self.check_replicas(replicas).map(|()| new(replicas))).collect()
+    }
+
+    fn rules<'a>(&'a self, config: &'a TopicConfig) -> Rules<'a> {
+        Rules { nodes: &self.image.nodes, config }
+    }
+
+    fn check_replicas(&self, replicas: &[NodeId]) -> Result<(), CommandRejection> {
+        if let Some(unknown) =
+            replicas.iter().find(|node_id| !self.image.nodes.get(node_id).is_some_and(|node| node.roles().broker))
+        {
+            return Err(CommandRejection::UnknownNode { node_id: *unknown });
+        }
+        if replicas.is_empty() || BTreeSet::from_iter(replicas).len() != replicas.len() {
+            return Err(CommandRejection::BadAssignment);
+        }
+        Ok(())
+    }
+
+    pub(super) fn alter_in_sync(&mut self, wanted: &[InSyncChange], changes: &mut Changes) {
+        let image = Arc::clone(&self.image);
+        for (id, wanted) in by_topic(wanted.iter().map(|change| (change.partition, change))) {
+            self.settle_topic(id, changes, |rules, index, partition| {
+                let change = wanted.get(&index).filter(|change| change.partition_epoch == partition.partition_epoch)?;
+                let leader = partition.leader?;
+                // Also if nothing else changes: the leader waits for a new epoch, and a delayed copy of the command
+                // must have no effect.
+                partition.partition_epoch += 1;
+                leave_in_sync(partition, |node| node != leader && change.leaving.contains(&node));
+                for (node, _) in change.joining.iter().filter(|(node, since)| image.online_since(*node) == Some(*since))
+                {
+                    join_in_sync(partition, *node);
+                }
+                change.floor.into_iter().for_each(|tip| rules.confirm(partition, tip));
+                None
+            });
+        }
+    }
+
+    /// A leader that resigns is elected again only if no other replica is known to be complete. It then has a new
+    /// epoch.
+    pub(super) fn resign(&mut self, partitions: &[(PartitionId, LeaderEpoch)], changes: &mut Changes) {
+        for (id, epochs) in by_topic(partitions.iter().copied()) {
+            self.settle_topic(id, changes, |_, index, partition| {
+                let leader = partition.leader.take_if(|_| epochs.get(&index) == Some(&partition.leader_epoch))?;
+                distrust(partition, leader, Doubt::Unsure);
+                None
+            });
+        }
+    }
+
+    /// Takes the reports of a node that is still online under `since`. A report is skipped if its partition has had a
+    /// leader since.
+    pub(super) fn report_logs(&mut self, node_id: NodeId, since: u64, logs: &[LogReport], changes: &mut Changes) {
+        if self.image.online_since(node_id) != Some(since) {
+            return;
+        }
+
+        for (id, logs) in by_topic(logs.iter().map(|log| (log.partition, log))) {
+            self.settle_topic(id, changes, |_, index, partition| {
+                let log = logs.get(&index).filter(|log| log.leader_epoch == partition.leader_epoch)?;
+                partition.evidence.reports.insert(node_id, log.tip);
+                None
+            });
+        }
+    }
+
+    /// The new epoch ends all calls of the damaged replica, so no leader counts on what it has reported before.
+    pub(super) fn discard_replicas(
+        &mut self,
+        node_id: NodeId,
+        partitions: &[(PartitionId, LeaderEpoch)],
+        changes: &mut Changes,
+    ) {
+        for (id, epochs) in by_topic(partitions.iter().copied()) {
+            self.settle_topic(id, changes, |_, index, partition| {
+                let has_other = partition.in_sync.iter().any(|node| *node != node_id);
+                let leader =
+                    partition.leader.filter(|_| has_other && epochs.get(&index) == Some(&partition.leader_epoch))?;
+
+                distrust(partition, node_id, Doubt::Lost);
+                if leader != node_id {
+                    elect(partition, leader, ElectionKind::Offline);
+                }
+                None
+            });
+        }
+    }
+
+    pub(super) fn accept_loss(&mut self, partitions: &[(PartitionId, LeaderEpoch)], changes: &mut Changes) {
+        for (id, epochs) in by_topic(partitions.iter().copied()) {
+            self.settle_topic(id, changes, |_, index, partition| {
+                let leader = partition.leader.filter(|_| epochs.get(&index) == Some(&partition.leader_epoch))?;
+                elect(partition, leader, ElectionKind::Unclean);
+                None
+            });
+        }
+    }
+
+    pub(super) fn elect_leaders(
+        &mut self,
+        kind: RequestedElection,
+        partitions: Option<&[PartitionId]>,
+        changes: &mut Changes,
+    ) {
+        let wanted = partitions.map(BTreeSet::from_iter);
+        for id in self.topic_ids() {
+            self.settle_topic(id, changes, |_, index, _| {
+                wanted.as_ref().is_none_or(|wanted| wanted.contains(&(id, index))).then_some(kind)
+            });
+        }
+    }
+
+    pub(super) fn reassign(
+        &mut self,
+        reassignment: u64,
+        moves: &[(PartitionId, Vec<NodeId>)],
+        throttle: Option<u64>,
+        changes: &mut Changes,
+    ) -> Result<(), CommandRejection> {
+        for ((id, index), target) in moves {
+            let partition =
+                self.topic(*id).and_then(|topic| topic.partition(*index)).ok_or(CommandRejection::TopicNotFound)?;
+            if let Some(moving) = &partition.moving {
+                return Err(CommandRejection::ReassignmentInProgress { id: moving.reassignment });
+            }
+            self.check_replicas(target)?;
+        }
+        let mut partition_count = 0;
+        for (id, targets) in by_topic(moves.iter().map(|(partition, target)| (*partition, target))) {
+            partition_count += targets.len();
+            self.settle_topic(id, changes, |_, index, partition| {
+                let origin = partition.replicas.clone();
+                let target = Vec::clone(targets.get(&index)?);
+                partition.replicas.extend(target.iter().filter(|node| !origin.contains(node)));
+                partition.moving = Some(Box::new(PartitionMove { reassignment, origin, target }));
+                None
+            });
+        }
+        let running: BTreeSet<_> =
+            self.image.partitions().filter_map(|(.., state)| Some(state.moving.as_ref()?.reassignment)).collect();
+        let reassignments = &mut self.image_mut().reassignments;
+        reassignments.insert(reassignment, Reassignment { partition_count, throttle, is_cancelled: false });
+        let forgotten: Vec<_> = reassignments
+            .keys()
+            .rev()
+            .filter(|id| !running.contains(id))
+            .skip(ENDED_REASSIGNMENTS_MAX)
+            .copied()
+            .collect();
+        reassignments.retain(|id, _| !forgotten.contains(id));
+        changes.add(MetadataKey::Cluster);
+        Ok(())
+    }
+
+    pub(super) fn cancel_reassignment(&mut self, id: u64, changes: &mut Changes) -> Result<(), CommandRejection> {
+        if !self.image.reassignments.contains_key(&id) {
+            return Err(CommandRejection::ReassignmentNotFound);
+        }
+        self.cancel_moves(|_, moving| moving.reassignment == id, changes)
+    }
+
+    /// Cancels all moves that `is_meant` selects, or none.
+    pub(super) fn cancel_moves(
+        &mut self,
+        is_meant: impl Fn(PartitionId, &PartitionMove) -> bool,
+        changes: &mut Changes,
+    ) -> Result<(), CommandRejection> {
+        let mut cancelled = BTreeSet::new();
+        for (topic, index, partition) in self.image.partitions() {
+            let Some(moving) = partition.moving.as_deref().filter(|it| is_meant((topic.id, index), it)) else {
+                continue;
+            };
+            // An eligible replica may have lost data, so a new replica is dropped only if an intact one is kept.
+            let is_intact = |node| partition.evidence.doubts.get(node).is_none_or(|doubt| *doubt == Doubt::Restarted);
+            let complete = || partition.in_sync.iter().chain(&partition.eligible);
+            let drops_one = complete().any(|node| !moving.origin.contains(node));
+            if drops_one && !complete().any(|node| moving.origin.contains(node) && is_intact(node)) {
+                return Err(CommandRejection::CancelLosesRecords { topic: topic.name.clone(), partition: index });
+            }
+            cancelled.insert(moving.reassignment);
+        }
+
+        for (id, reassignment) in &mut self.image_mut().reassignments {
+            reassignment.is_cancelled |= cancelled.contains(id);
+        }
+        self.settle_all(changes, |_, id, partition| {
+            if let Some(moving) = partition.moving.take_if(|moving| is_meant(id, moving)) {
+                set_replicas(partition, moving.origin);
+            }
+        });
+        changes.add(MetadataKey::Cluster);
+        Ok(())
+    }
+
+    /// Calls `edit` for each partition of the cluster, and then applies the rules to it.
+    pub(super) fn settle_all(
+        &mut self,
+        changes: &mut Changes,
+        mut edit: impl FnMut(&Rules<'_>, PartitionId, &mut PartitionState),
+    ) {
+        for id in self.topic_ids() {
+            self.settle_topic(id, changes, |rules, index, partition| {
+                edit(rules, (id, index), partition);
+                None
+            });
+        }
+    }
+
+    /// Calls `edit` for each partition of a topic, and then applies the rules to it, with the election that `edit` asks
+    /// for. Each partition that has changed gets a new partition epoch.
+    pub(super) fn settle_topic(
+        &mut self,
+        id: TopicId,
+        changes: &mut Changes,
+        mut edit: impl FnMut(&Rules<'_>, PartitionIndex, &mut PartitionState) -> Option<RequestedElection>,
+    ) {
+        let Some(before) = self.topic(id) else { return };
+        let rules = self.rules(&before.config);
+        let mut partitions = before.partitions.clone();
+        for ((index, partition), before_edit) in
+            (0..).map(PartitionIndex::new).zip(&mut partitions).zip(&before.partitions)
+        {
+            let requested = edit(&rules, index, partition);
+            let is_accepted_loss = partition.evidence.unclean_epoch == Some(partition.leader_epoch)
+                && partition.leader_epoch != before_edit.leader_epoch;
+            let kind = rules.settle(partition, requested).or(is_accepted_loss.then_some(ElectionKind::Unclean));
+            if let (Some(kind), Some(leader)) = (kind, partition.leader) {
+                changes.effects.push(Effect::Elected {
+                    partition: TopicPartition { topic: before.name.clone(), partition: index },
+                    leader,
+                    kind,
+                });
+            }
+            if partition != before_edit {
+                partition.partition_epoch = before_edit.partition_epoch + 1;
+                changes.effects.extend(in_sync_effects(&before_edit.in_sync, &partition.in_sync));
+            }
+        }
+        if partitions != before.partitions {
+            let fewest = partitions.iter().map(|partition| partition.settled_replicas().len()).min().unwrap_or(1);
+            let replication_factor = u16::try_from(fewest).unwrap_or(u16::MAX);
+            self.put_topic(Arc::new(Topic {
+                id,
+                name: before.name.clone(),
+                partitions,
+                replication_factor,
+                overrides: before.overrides.clone(),
+                config: before.config.clone(),
+                created_at: before.created_at,
+                growth: before.growth.clone(),
+                history: Arc::clone(&before.history),
+                owner: before.owner.clone(),
+            }));
+            changes.keys.insert(MetadataKey::Topic(id));
+        }
+    }
+
+    fn topic_ids(&self) -> Vec<TopicId> {
+        self.names.keys().copied().collect()
+    }
+}
+
+fn in_sync_effects(before: &[NodeId], after: &[NodeId]) -> impl Iterator<Item = Effect> {
+    let missing = |from: &[NodeId], nodes: &[NodeId]| {
+        Some(nodes.iter().filter(|node| !from.contains(node)).count()).filter(|n| *n > 0)
+    };
+    missing(after, before)
+        .map(Effect::InSyncShrunk)
+        .into_iter()
+        .chain(missing(before, after).map(Effect::InSyncExpanded))
+}
+
+/// Groups values by topic and partition. The last value of a partition wins.
+fn by_topic<T>(values: impl Iterator<Item = (PartitionId, T)>) -> BTreeMap<TopicId, BTreeMap<PartitionIndex, T>> {
+    let mut topics = BTreeMap::<_, BTreeMap<_, _>>::new();
+    for ((topic, index), value) in values {
+        topics.entry(topic).or_default().insert(index, value);
+    }
+    topics
+}

@@ -1,0 +1,45 @@
+//! The commands that change the definitions of queues.
+
+use std::sync::Arc;
+
+use tidegate_model::metadata::command::CommandRejection;
+use tidegate_model::metadata::queue::{QueueDefinition, QueueId};
+use tidegate_storage::kv::MetadataKey;
+
+use super::MetadataState;
+
+impl MetadataState {
+    pub(super) fn put_queue(&mut self, queue: &QueueDefinition) -> Result<MetadataKey, CommandRejection> {
+        let follows = match self.image.queues.get(&queue.name) {
+            Some(known) => known.id == queue.id && known.revision.checked_add(1) == Some(queue.revision),
+            None => queue.revision == 0,
+        };
+        if !follows {
+            return Err(CommandRejection::QueueChanged);
+        }
+
+        let (held, limit) = self.image.queue_usage(queue.owner.as_ref());
+        if queue.revision == 0 && held >= limit {
+            return Err(CommandRejection::TooManyQueues);
+        }
+        let topic = &queue.settings.dead_letter_topic;
+        let mut others = self.image.queues.values().filter(|other| other.name != queue.name);
+        if topic.is_some() && others.any(|other| other.settings.dead_letter_topic == *topic) {
+            return Err(CommandRejection::DeadLetterTopicInUse);
+        }
+
+        self.insert_queue(queue.clone());
+        Ok(MetadataKey::Queue(queue.name.to_string()))
+    }
+
+    pub(super) fn delete_queue(&mut self, id: QueueId) -> Result<MetadataKey, CommandRejection> {
+        let queue = self.image.queues.values().find(|queue| queue.id == id).ok_or(CommandRejection::QueueChanged)?;
+        let name = queue.name.clone();
+        Arc::make_mut(&mut self.image_mut().queues).remove(&name);
+        Ok(MetadataKey::Queue(name.to_string()))
+    }
+
+    pub(super) fn insert_queue(&mut self, queue: QueueDefinition) {
+        Arc::make_mut(&mut self.image_mut().queues).insert(queue.name.clone(), Arc::new(queue));
+    }
+}

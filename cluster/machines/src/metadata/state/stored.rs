@@ -1,0 +1,114 @@
+//! The state as records and as a snapshot.
+
+use std::sync::Arc;
+
+use tidegate_model::metadata::image::MetadataImage;
+use tidegate_model::metadata::version;
+use tidegate_model::security::AuditOutbox;
+use tidegate_storage::kv::MetadataKey;
+
+use super::MetadataState;
+use crate::metadata::codec::{self, CodecError};
+use crate::metadata::records::{self, NodeRecord, ProducerRecord, StateRecord, TopicRecord};
+
+impl MetadataState {
+    /// The record of `key`; `None` if there is none.
+    pub fn record(&self, key: &MetadataKey) -> Option<Vec<u8>> {
+        match key {
+            MetadataKey::Cluster => {
+                records::cluster_record(&self.image).map(|record| codec::encode_as(record.version, &record))
+            }
+            MetadataKey::Node(id) => self.image.nodes.get(id).map(|node| codec::encode(&NodeRecord::from(node))),
+            MetadataKey::Topic(id) => self.topic(*id).map(|topic| codec::encode(&TopicRecord::from(topic.as_ref()))),
+            MetadataKey::Producer(name) => {
+                self.image.producers.get(name).map(|producer| codec::encode(&ProducerRecord::of(name, producer)))
+            }
+            MetadataKey::Account(key) if AuditOutbox::is_key(key) => {
+                self.image.audit_outbox.record(key).map(codec::encode)
+            }
+            MetadataKey::Account(key) => self.image.accounts.record(key).map(|record| codec::encode(&record)),
+            MetadataKey::Queue(name) => self.image.queues.get(name.as_str()).map(codec::encode),
+        }
+    }
+
+    /// All keys that have a record.
+    pub fn keys(&self) -> Vec<MetadataKey> {
+        let cluster = self.image.cluster_id.map(|_| MetadataKey::Cluster);
+        let nodes = self.image.nodes.keys().copied().map(MetadataKey::Node);
+        let producers = self.image.producers.iter().map(|(name, _)| MetadataKey::Producer(name.clone()));
+        let topics = self.names.keys().copied().map(MetadataKey::Topic);
+        let accounts = self.image.accounts.keys().map(MetadataKey::Account);
+        let events = self.image.audit_outbox.all().map(|waiting| MetadataKey::Account(waiting.key()));
+        let queues = self.image.queues.keys().map(|name| MetadataKey::Queue(name.to_string()));
+        let others = producers.chain(accounts).chain(events).chain(queues);
+        cluster.into_iter().chain(nodes).chain(topics).chain(others).collect()
+    }
+
+    /// Restores the state from its records.
+    ///
+    /// # Errors
+    /// [`CodecError`] if a record is damaged or comes from a newer version.
+    pub fn from_records(stored: &[(MetadataKey, Vec<u8>)]) -> Result<Self, CodecError> {
+        let mut state = Self::default();
+        for (key, record) in stored {
+            match key {
+                MetadataKey::Cluster => state.restore_cluster(&codec::decode("the cluster's record", record)?),
+                MetadataKey::Node(_) => {
+                    let record: NodeRecord = codec::decode("a node's record", record)?;
+                    state.put_node(record.into());
+                }
+                MetadataKey::Topic(_) => {
+                    let record: TopicRecord = codec::decode("a topic's record", record)?;
+                    state.put_topic(Arc::new(record.topic(&state.image.topic_defaults)));
+                }
+                MetadataKey::Producer(_) => {
+                    let record: ProducerRecord = codec::decode("a producer's record", record)?;
+                    state.put_producer(&record);
+                }
+                MetadataKey::Account(key) if AuditOutbox::is_key(key) => {
+                    state.image_mut().audit_outbox.insert(codec::decode("an audit event's record", record)?);
+                }
+                MetadataKey::Account(_) => Arc::make_mut(&mut state.image_mut().accounts)
+                    .restore(codec::decode("an account's record", record)?),
+                MetadataKey::Queue(_) => state.insert_queue(codec::decode("a queue's record", record)?),
+            }
+        }
+        Ok(state)
+    }
+
+    /// Encodes an image as a snapshot.
+    pub fn snapshot_of(image: &MetadataImage) -> Vec<u8> {
+        codec::encode_as(image.cluster_version.max(version::FIRST), &StateRecord::of(image))
+    }
+
+    /// Restores the state from a snapshot that [`MetadataState::snapshot_of`] has made.
+    ///
+    /// # Errors
+    /// [`CodecError`] if the snapshot is damaged or comes from a newer version.
+    pub fn from_snapshot(snapshot: &[u8]) -> Result<Self, CodecError> {
+        let record: StateRecord = codec::decode("a metadata snapshot", snapshot)?;
+        let mut state = Self::default();
+        if let Some(cluster) = &record.cluster {
+            state.restore_cluster(cluster);
+        }
+        for node in record.nodes {
+            state.put_node(node.into());
+        }
+        for topic in record.topics {
+            state.put_topic(Arc::new(topic.topic(&state.image.topic_defaults)));
+        }
+        for producer in &record.producers {
+            state.put_producer(producer);
+        }
+        for queue in record.queues {
+            state.insert_queue(queue);
+        }
+        for waiting in record.audit_outbox {
+            state.image_mut().audit_outbox.insert(waiting);
+        }
+        for account in record.accounts {
+            Arc::make_mut(&mut state.image_mut().accounts).restore(account);
+        }
+        Ok(state)
+    }
+}

@@ -1,0 +1,467 @@
+//! One queue at its coordinator: its calls, and who waits for it.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::num::NonZeroU64;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tidegate_model::error::{Error, QueueError};
+use tidegate_model::log_state::{LogState, PartitionRef};
+use tidegate_model::metadata::image::MetadataImage;
+use tidegate_model::metadata::queue::{QueueDefinition, Start};
+pub(crate) use tidegate_model::queues::DeadLetterChoice;
+use tidegate_model::queues::{Counts, Receive, SourceIndex};
+pub(crate) use tidegate_model::queues::{Limit, Now, Queue};
+pub(crate) use tidegate_model::queues::{Outcome, Receipt, Verdict};
+pub(crate) use tidegate_model::queues::{RecordState, SORTED_RECORDS_MAX};
+use tidegate_types::Offset;
+use tokio::sync::oneshot;
+
+use super::calls::{
+    Ask, Burials, Description, Findings, LossReport, PlannedSource, Position, PushStatus, QueueCall, Reply, ScanPlan,
+    Settlement, Stall, StallCause, Summary, Worked,
+};
+use super::log::LogRecord;
+use super::members::Members;
+use super::sources::Sources;
+use crate::coordinator::Answer;
+
+/// The receives that wait for one queue.
+const WORKERS_MAX: usize = 10_000;
+/// The dead letters of one reply.
+const LETTERS_MAX: usize = 256;
+/// The keys of a description.
+const KEYS_SHOWN: usize = 10;
+/// The time between two looks for expired records and silent members.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
+/// A reply that is ready follows the write of its step at once. This only ends the wait if the task has stopped.
+const READY_WAIT: Duration = Duration::from_secs(5);
+
+#[derive(Debug)]
+pub(super) struct Hosted {
+    pub(super) definition: Arc<QueueDefinition>,
+    pub(super) queue: Queue,
+    sources: Sources,
+    /// Changes whenever the scanner's plan may be wrong.
+    generation: u64,
+    workers: VecDeque<Worker>,
+    scanner: Option<Scanner>,
+    undertaker: Option<oneshot::Sender<Reply>>,
+    /// The replies that leave when the records of the step are acknowledged.
+    outbox: Vec<Letter>,
+    /// The deliveries whose worker had left.
+    abandoned: Vec<Receipt>,
+    members: Members,
+    errors: BTreeMap<StallCause, String>,
+    push: Option<PushStatus>,
+    next_sweep: Instant,
+    /// When [`Hosted::expire`] has work.
+    pub(super) next_check: Instant,
+}
+
+/// A receive that waits.
+#[derive(Debug)]
+struct Worker {
+    sender: oneshot::Sender<Reply>,
+    ask: Ask,
+    outcomes: Vec<Outcome>,
+}
+
+/// The scanner while it waits.
+#[derive(Debug)]
+struct Scanner {
+    sender: oneshot::Sender<Reply>,
+    generation: u64,
+    /// The sources that it leaves out, because the queue has had enough of their records.
+    paused: Vec<SourceIndex>,
+}
+
+#[derive(Debug)]
+struct Letter {
+    sender: oneshot::Sender<Reply>,
+    reply: Reply,
+}
+
+impl Hosted {
+    /// `generation` is any number that no earlier coordinator has had.
+    pub(super) fn new(definition: Arc<QueueDefinition>, queue: Queue, generation: u64, now: Instant) -> Self {
+        Self {
+            definition,
+            queue,
+            sources: Sources::default(),
+            generation,
+            workers: VecDeque::new(),
+            scanner: None,
+            undertaker: None,
+            outbox: Vec::new(),
+            abandoned: Vec::new(),
+            members: Members::default(),
+            errors: BTreeMap::new(),
+            push: None,
+            next_sweep: now,
+            next_check: now,
+        }
+    }
+
+    /// Comes before each other use in a step.
+    pub(super) fn prepare(&mut self, now: Now) {
+        self.queue.set_time(now);
+        for receipt in std::mem::take(&mut self.abandoned) {
+            self.queue.settle(receipt, Verdict::Unsent, None);
+        }
+    }
+
+    pub(super) fn refresh(&mut self, definition: &Arc<QueueDefinition>, image: &MetadataImage) {
+        self.definition = Arc::clone(definition);
+        let was_paused = self.queue.rules.is_paused;
+        self.queue.set_rules(definition.settings.rules);
+        if self.sources.follow(&mut self.queue, definition, image) || was_paused != self.queue.rules.is_paused {
+            self.replan();
+        }
+        if definition.settings.push.is_none() {
+            self.push = None;
+            self.errors.remove(&StallCause::Push);
+        }
+    }
+
+    /// Adds the changes so far to the records of the step.
+    pub(super) fn store(&mut self, records: &mut Vec<LogRecord>) {
+        records.extend(LogRecord::changes(self.definition.id, &self.queue.take_events()));
+    }
+
+    /// The entries that a call visits if it only looks.
+    pub(super) fn visits(&self, call: &QueueCall) -> usize {
+        let Counts { ready, waiting, timed, leased, dying } = self.queue.state().counts();
+        let lanes_and_timers = ready + timed + leased + dying;
+        match call {
+            // It sorts them, which takes ten times as long.
+            QueueCall::Unfinished { .. } => 10 * (lanes_and_timers + waiting).min(SORTED_RECORDS_MAX),
+            QueueCall::Describe | QueueCall::Peek { .. } => lanes_and_timers,
+            _ => 0,
+        }
+    }
+
+    /// Decides each call but [`QueueCall::Lock`].
+    pub(super) fn answer(&mut self, call: QueueCall, image: &MetadataImage) -> Result<Answer<Reply>, Error> {
+        let reply = match call {
+            QueueCall::Work { settlements, ask } => return self.work(&settlements, ask),
+            QueueCall::Scan { generation, findings, paused, wait } => {
+                return Ok(self.scan(generation, findings, paused, wait));
+            }
+            QueueCall::Bury { ends, reported, from, wait } => {
+                ends.into_iter().for_each(|(serial, end)| self.queue.bury(serial, end));
+                reported.iter().for_each(|(source, loss)| self.queue.loss_reported(*source, loss));
+                let Some(burials) = self.burials(from) else {
+                    let (sender, reply) = oneshot::channel();
+                    self.undertaker = Some(sender);
+                    return Ok(Answer::Later { reply, at_most: wait, otherwise: Reply::Bury(Burials::default()) });
+                };
+                Reply::Bury(burials)
+            }
+            QueueCall::Describe => Reply::Describe(Box::new(Description {
+                summary: self.summary(),
+                longest_keys: self.queue.state().longest_keys(KEYS_SHOWN),
+                push: self.push.clone(),
+                members: self.members.all().cloned().collect(),
+            })),
+            QueueCall::Peek { state, keys, most } => self.peek(state, keys, most),
+            QueueCall::Needed => {
+                let lowest = self.queue.state().lowest_needed().into_iter();
+                let named =
+                    lowest.filter_map(|(index, from)| Some((self.sources.active.get(&index)?.of.clone(), from)));
+                Reply::Needed(named.collect())
+            }
+            QueueCall::Unfinished { most } => Reply::Unfinished(self.positions(most)),
+            QueueCall::Seek { positions } => self.seek(positions).map(|()| Reply::Done)?,
+            QueueCall::Choose { of, log, offsets, choice } => Reply::Choose(self.choose(&of, &log, &offsets, choice)?),
+            QueueCall::Heartbeat(beat) => {
+                let topics = &self.definition.settings.topics;
+                Reply::Heartbeat(self.members.beat(beat, topics, image, self.queue.now.instant)?)
+            }
+            QueueCall::Report { cause, detail } => {
+                self.errors.remove(&cause);
+                self.errors.extend(detail.map(|detail| (cause, detail)));
+                Reply::Done
+            }
+            QueueCall::ReportPush(status) => {
+                self.push = Some(status);
+                Reply::Done
+            }
+            QueueCall::Lock { .. } => return Err(Error::Internal("a queue knows no transaction".to_owned())),
+        };
+        Ok(Answer::Now(reply))
+    }
+
+    /// # Errors
+    /// A receipt comes from a later coordinator. This one has been replaced, and would call the record finished.
+    pub(super) fn check_receipts(&self, mut receipts: impl Iterator<Item = Receipt>) -> Result<(), Error> {
+        let are_known = receipts.all(|receipt| self.queue.state().has_granted(receipt.lease));
+        if are_known { Ok(()) } else { Err(Error::LeaderUnavailable) }
+    }
+
+    fn work(&mut self, settlements: &[Settlement], ask: Option<Ask>) -> Result<Answer<Reply>, Error> {
+        self.check_receipts(settlements.iter().map(|it| it.receipt))?;
+        if ask.is_some() && self.workers.len() >= WORKERS_MAX {
+            self.workers.retain(|worker| !worker.sender.is_closed());
+            if self.workers.len() >= WORKERS_MAX {
+                return Err(Error::Overloaded { what: "receives that wait for the queue" });
+            }
+        }
+
+        let settle = |it: &Settlement| self.queue.settle(it.receipt, it.verdict, it.error.as_deref());
+        let outcomes = Vec::from_iter(settlements.iter().map(settle));
+        let otherwise = Reply::Work(Worked { outcomes: outcomes.clone(), ..Worked::default() });
+        let Some(ask) = ask else { return Ok(Answer::Now(otherwise)) };
+
+        let (sender, reply) = oneshot::channel();
+        let wait = ask.wait;
+        match self.lease(Worker { sender, ask, outcomes }) {
+            None => Ok(Answer::Later { reply, at_most: READY_WAIT, otherwise }),
+            Some(_) if wait.is_zero() => Ok(Answer::Now(otherwise)),
+            Some(worker) => {
+                self.workers.push_back(worker);
+                Ok(Answer::Later { reply, at_most: wait, otherwise })
+            }
+        }
+    }
+
+    /// Returns the worker if it has got no record. Other attempts of its request get the same lease, because nobody
+    /// knows for which one the client still waits.
+    fn lease(&mut self, worker: Worker) -> Option<Worker> {
+        let request = worker.ask.request;
+        let unserved = self.serve(worker);
+        while unserved.is_none()
+            && let Some(place) = self.workers.iter().position(|other| other.ask.request == request)
+        {
+            self.workers.remove(place).filter(|other| !other.sender.is_closed()).and_then(|other| self.serve(other));
+        }
+        unserved
+    }
+
+    fn serve(&mut self, worker: Worker) -> Option<Worker> {
+        let Ask { request, max_records, per_key, lease_ms, isolates_failures, .. } = worker.ask;
+        let holder = &worker.ask.holder;
+        let may_use = |index| {
+            self.sources.active.get(&index).is_some_and(|source| {
+                let asked = worker.ask.partitions.as_ref().filter(|_| !source.has_dead_letters);
+                source.has_leader && asked.is_none_or(|asked| asked.contains(&(source.of.id, source.of.partition)))
+            })
+        };
+        let receive = Receive { holder, request: Some(request), max_records, per_key, lease_ms, isolates_failures };
+        let grant = self.queue.receive(receive, may_use);
+        if grant.is_empty() {
+            return Some(worker);
+        }
+
+        let sources = self.sources.references(&self.queue, grant.iter().map(|it| it.receipt.address.source));
+        let reply = Reply::Work(Worked { outcomes: worker.outcomes, grant, sources });
+        self.outbox.push(Letter { sender: worker.sender, reply });
+        None
+    }
+
+    fn scan(
+        &mut self,
+        generation: Option<u64>,
+        findings: Findings,
+        paused: Vec<SourceIndex>,
+        wait: Duration,
+    ) -> Answer<Reply> {
+        if generation != Some(self.generation) {
+            return Answer::Now(Reply::Scan(Some(self.plan())));
+        }
+        if findings.is_empty() {
+            let (sender, reply) = oneshot::channel();
+            self.scanner = Some(Scanner { sender, generation: self.generation, paused });
+            return Answer::Later { reply, at_most: wait, otherwise: Reply::Scan(None) };
+        }
+
+        // A refused finding changes nothing, and the plan tells the scanner how to go on.
+        for (source, Start { offset, epoch }) in findings.truncated {
+            let _ = self.queue.truncate(source, offset, epoch);
+        }
+        if !findings.starts.is_empty() {
+            let _ = self.queue.trim(&findings.starts);
+        }
+        for scan in findings.scans {
+            let _ = self.queue.scan(scan);
+        }
+        Answer::Now(Reply::Scan(Some(self.plan())))
+    }
+
+    /// The plan of the scanner. A paused queue looks at no log, so that a restore can give it its positions before any
+    /// record ends.
+    fn plan(&self) -> ScanPlan {
+        let online = self.sources.active.iter().filter(|(_, source)| source.has_leader && !self.queue.rules.is_paused);
+        let sources = online.filter_map(|(&index, _)| {
+            let source = self.sources.reference(&self.queue, index)?;
+            let known_end = self.queue.state().known_end(index);
+            Some(PlannedSource { index, source, known_end, wanted: self.queue.wanted(index) })
+        });
+        ScanPlan { generation: self.generation, sources: sources.collect(), memory: self.queue.state().memory() }
+    }
+
+    fn replan(&mut self) {
+        self.generation = self.generation.wrapping_add(1);
+    }
+
+    /// `None` if no dead letter can be written now.
+    fn burials(&self, from: u64) -> Option<Burials> {
+        let has_leader = |index| self.sources.active.get(&index).is_some_and(|source| source.has_leader);
+        // A letter that cannot be written must not keep the later ones waiting.
+        let in_turn = self.queue.dead_letters(from..).chain(self.queue.dead_letters(..from));
+        let letters = Vec::from_iter(in_turn.filter(|letter| has_leader(letter.address.source)).take(LETTERS_MAX));
+
+        let losses = Vec::from_iter(self.queue.losses().take(LETTERS_MAX).map(|(source, id, loss)| {
+            let known = self.sources.active.get(&source).or_else(|| self.sources.retired.get(&source));
+            let topic = known.map(|known| known.of.topic.clone());
+            LossReport { source, topic, partition: id.partition, loss: loss.clone() }
+        }));
+        let sources = self.sources.references(&self.queue, letters.iter().map(|letter| letter.address.source));
+        (!letters.is_empty() || !losses.is_empty()).then_some(Burials { letters, losses, sources })
+    }
+
+    fn peek(&self, wanted: Option<RecordState>, keys: Option<Vec<NonZeroU64>>, most: usize) -> Reply {
+        let state = self.queue.state();
+        let records = match keys {
+            Some(keys) => {
+                let all = keys.into_iter().flat_map(|key| state.records_of_key(key).take(most));
+                all.filter(|record| wanted.is_none_or(|wanted| record.state == wanted)).take(most).collect()
+            }
+            None => state.records_in(wanted.unwrap_or(RecordState::Ready), most),
+        };
+        let sources = self.sources.references(&self.queue, records.iter().map(|record| record.address.source));
+        Reply::Peek { records, sources }
+    }
+
+    fn positions(&self, most: usize) -> Vec<Position> {
+        let unfinished = self.queue.state().unfinished(most.div_ceil(self.sources.active.len().max(1)));
+        let position = |(index, open)| {
+            let source = self.sources.reference(&self.queue, index)?;
+            let next = Start { offset: self.queue.state().known_end(index), epoch: source.epoch };
+            Some(Position { of: source.of, next, open })
+        };
+        unfinished.into_iter().filter_map(position).collect()
+    }
+
+    fn seek(&mut self, positions: Vec<Position>) -> Result<(), Error> {
+        let topics = self.sources.active.iter().filter(|(_, source)| !source.has_dead_letters);
+        let known = BTreeMap::from_iter(topics.map(|(index, source)| (&source.of, *index)));
+        let indexes = Option::<Vec<_>>::from_iter(positions.iter().map(|position| known.get(&position.of).copied()));
+
+        for (index, Position { next, open, .. }) in indexes.ok_or(Error::LeaderUnavailable)?.into_iter().zip(positions)
+        {
+            self.queue.seek(index, next.offset, next.epoch).map_err(QueueError::from)?;
+            open.into_iter().for_each(|offsets| self.queue.reopen(index, offsets));
+        }
+        self.replan();
+        Ok(())
+    }
+
+    fn choose(
+        &mut self,
+        of: &PartitionRef,
+        log: &LogState,
+        offsets: &[Range<Offset>],
+        choice: DeadLetterChoice,
+    ) -> Result<u64, Error> {
+        let index = self.sources.index_of(of, true).ok_or(Error::LeaderUnavailable)?;
+        let seen_in = self.queue.read_in(index).filter(|epoch| *epoch <= log.epoch).ok_or(Error::LeaderUnavailable)?;
+        self.replan();
+
+        let known_end = self.queue.state().known_end(index);
+        let kept = log.resume_at(known_end, Some(seen_in));
+        if kept < known_end && seen_in < log.epoch {
+            self.queue.truncate(index, kept, log.epoch).map_err(QueueError::from)?;
+        }
+        self.queue.trim(&[(index, log.log_start)].into()).map_err(QueueError::from)?;
+        Ok(self.queue.choose_dead_letters(index, offsets, log.epoch, choice).map_err(QueueError::from)?)
+    }
+
+    pub(super) fn summary(&self) -> Summary {
+        let state = self.queue.state();
+        let limits = self.queue.stalls().map(|limit| Stall { cause: StallCause::Limit, detail: explain(limit).into() });
+        let errors = self.errors.iter().map(|(cause, detail)| Stall { cause: *cause, detail: detail.clone() });
+        let offline = self.sources.active.values().find(|source| !source.has_leader).map(|source| Stall {
+            cause: StallCause::Scan,
+            detail: format!("the partition {} has no leader", source.of.name()),
+        });
+        Summary {
+            id: self.definition.id,
+            counts: state.counts(),
+            totals: state.totals().clone(),
+            stalls: limits.chain(errors).chain(offline).collect(),
+            waiting_workers: self.workers.iter().filter(|worker| !worker.sender.is_closed()).count(),
+            members: self.members.all().len(),
+            next_ready: state.next_ready(),
+            sources: self.sources.references(&self.queue, self.sources.active.keys().copied()),
+            marks: self.sources.active.keys().map(|index| (*index, state.marks(*index).collect())).collect(),
+        }
+    }
+
+    /// Ends what has reached its time.
+    pub(super) fn expire(&mut self) {
+        let now = self.queue.now.instant;
+        self.queue.end_leases();
+        self.queue.wake();
+        if self.next_sweep <= now {
+            self.next_sweep = now + SWEEP_INTERVAL;
+            self.workers.retain(|worker| !worker.sender.is_closed());
+            self.queue.expire_records();
+            self.members.expire(now);
+        }
+    }
+
+    /// Ends a step: serves those who wait.
+    pub(super) fn finish(&mut self, records: &mut Vec<LogRecord>) {
+        self.store(records);
+        let mut passed = Vec::new();
+        let mut without_records = BTreeSet::new();
+        while let Some(worker) = self.workers.pop_front_if(|_| self.queue.state().counts().ready > 0) {
+            let unserved = match &worker.ask.partitions {
+                _ if worker.sender.is_closed() => None,
+                Some(asked) if asked.is_subset(&without_records) => Some(worker),
+                _ => self.lease(worker).inspect(|it| without_records.extend(it.ask.partitions.iter().flatten())),
+            };
+            self.store(records);
+            // What this worker cannot get, no other one can.
+            let is_last = unserved.as_ref().is_some_and(|worker| worker.ask.partitions.is_none());
+            passed.extend(unserved);
+            if is_last {
+                break;
+            }
+        }
+        passed.into_iter().rev().for_each(|worker| self.workers.push_front(worker));
+
+        let has_work = |it: &mut Scanner| {
+            it.generation != self.generation || it.paused.iter().any(|index| self.queue.wanted(*index).is_some())
+        };
+        if let Some(Scanner { sender, .. }) = self.scanner.take_if(has_work) {
+            self.outbox.push(Letter { sender, reply: Reply::Scan(Some(self.plan())) });
+        }
+        if let Some(burials) = self.undertaker.as_ref().and_then(|_| self.burials(0))
+            && let Some(sender) = self.undertaker.take()
+        {
+            self.outbox.push(Letter { sender, reply: Reply::Bury(burials) });
+        }
+        self.next_check = self.queue.next_check().map_or(self.next_sweep, |check| check.min(self.next_sweep));
+    }
+
+    /// Sends the replies of a step whose records are acknowledged.
+    pub(super) fn send(&mut self) {
+        for Letter { sender, reply } in self.outbox.drain(..) {
+            if let Err(Reply::Work(Worked { grant, .. })) = sender.send(reply) {
+                self.abandoned.extend(grant.iter().map(|delivery| delivery.receipt));
+                self.next_check = self.queue.now.instant;
+            }
+        }
+    }
+}
+
+fn explain(limit: Limit) -> &'static str {
+    match limit {
+        Limit::WaitingBytes => "the waiting and delayed records take all the memory of the queue, so no more are read",
+        Limit::Leased => "as many records are leased as a queue allows, so no lease begins",
+        Limit::Tried => "as many records are leased, have failed or are dying as a queue allows, so no new ones begin",
+    }
+}

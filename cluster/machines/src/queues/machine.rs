@@ -1,0 +1,333 @@
+//! The queues of one partition of `__queue_state`, and their transactions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidegate_model::error::{Error, QueueError};
+use tidegate_model::log_state::PartitionRef;
+use tidegate_model::marker::Marker;
+use tidegate_model::metadata::image::MetadataImage;
+use tidegate_model::metadata::queue::{QueueDefinition, QueueId};
+pub(crate) use tidegate_model::queues::InvalidEvent;
+use tidegate_model::queues::{Now, Queue, QueueLimits, Receipt, State};
+use tidegate_types::{BatchHeader, LeaderEpoch, Offset, Outcome, PartitionIndex, ProducerEpoch, Record};
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::calls::{Call, QueueCall, Reply, Stall, StallCause, Summary};
+use super::hosted::Hosted;
+use super::log::{self, Checkpoints, LogRecord, Replay};
+use super::looks::Looks;
+use crate::coordinator::wire::WireError;
+use crate::coordinator::{Answer, BatchKind, InternalTopic, Producers, StateMachine};
+use crate::json_messages;
+
+/// The topic with the state of all queues.
+pub const QUEUES_TOPIC: &str = "__queue_state";
+
+/// How long the verdicts that wait can delay the end of a lease.
+const OVERDUE_MAX: Duration = Duration::from_secs(1);
+
+pub(super) type Step = crate::coordinator::Step<LogRecord>;
+
+#[derive(Debug, Default)]
+pub struct QueueCoordinator {
+    partition: u32,
+    image: Arc<MetadataImage>,
+    replay: Replay,
+    queues: BTreeMap<QueueId, Hosted>,
+    /// The queues whose state cannot be read. Their log is kept until they are deleted.
+    broken: BTreeMap<QueueId, InvalidEvent>,
+    /// The queues that the step has used.
+    touched: BTreeSet<QueueId>,
+    producers: Producers,
+    checkpoints: Checkpoints,
+    trims: Vec<Trim>,
+    looks: Looks,
+    /// The time of the last step.
+    last_step: Option<Instant>,
+}
+
+/// Deletes the start of a partition of [`QUEUES_TOPIC`].
+#[derive(Debug, Clone, Copy)]
+pub struct Trim {
+    pub partition: PartitionIndex,
+    pub before: Offset,
+}
+
+json_messages!(Call, Reply);
+
+impl StateMachine for QueueCoordinator {
+    /// Only checkpoints shorten the log, and no default of the cluster weakens it.
+    const TOPIC: InternalTopic = InternalTopic {
+        name: QUEUES_TOPIC,
+        partitions: 16,
+        config: &[
+            ("cleanup.policy", "delete"),
+            ("durability", "fsync"),
+            ("retention.bytes", "-1"),
+            ("retention.ms", "-1"),
+            ("segment.bytes", "16777216"),
+            ("unclean.leader.election.enable", "false"),
+        ],
+    };
+    const QUEUE: &'static str = "requests waiting for the coordinator of the queue";
+    /// The machine takes a queue or a topic that the metadata lacks for deleted.
+    const NEEDS_CURRENT_METADATA: bool = true;
+
+    type Call = Call;
+    type Reply = Reply;
+    type Record = LogRecord;
+    type Effect = Trim;
+
+    fn leading(partition: PartitionIndex, _: LeaderEpoch) -> Self {
+        Self { partition: partition.get(), ..Self::default() }
+    }
+
+    fn encode(record: &LogRecord) -> (Vec<u8>, Option<Vec<u8>>) {
+        record.encode()
+    }
+
+    fn large_bytes(record: &LogRecord) -> usize {
+        record.bytes()
+    }
+
+    fn batch_kind(record: &LogRecord) -> BatchKind {
+        match *record {
+            LogRecord::Plain { .. } => BatchKind::Plain,
+            LogRecord::Transaction { stamp, .. } => BatchKind::Transactional(stamp),
+            LogRecord::Marker { marker, timestamp } => BatchKind::Marker { marker, timestamp },
+        }
+    }
+
+    fn note_written(&mut self, records: &[LogRecord], first: Offset) {
+        self.checkpoints.note_all(first, records);
+        let offsets = std::iter::successors(Some(first), |offset| Some(offset.next()));
+        for (record, offset) in records.iter().zip(offsets) {
+            if let LogRecord::Transaction { stamp, .. } = *record {
+                self.producers.note_offset(stamp.into(), offset);
+            }
+        }
+    }
+
+    fn note_producers(&mut self, producers: Vec<ProducerEpoch>) {
+        self.producers = Producers::with_epochs(producers);
+    }
+
+    fn replay(&mut self, batch: &BatchHeader, record: &Record<'_>) -> Result<(), WireError> {
+        let value = record.value.unwrap_or_default();
+        self.checkpoints.note(record.offset, value.len());
+
+        if batch.is_control() {
+            self.producers.open.remove(&batch.producer_id);
+        } else if batch.is_transactional() {
+            // Its step may be repeated. It finds its records locked, or the crash has left them unlocked.
+            let producer = ProducerEpoch { id: batch.producer_id, epoch: batch.producer_epoch };
+            self.producers.note_records(producer, 0, None, 1, record.timestamp);
+            self.producers.note_offset(producer, batch.first_offset());
+        } else {
+            self.replay.apply(record.key.unwrap_or_default(), value)?;
+        }
+        Ok(())
+    }
+
+    fn begin(&mut self, image: Arc<MetadataImage>, step: &mut Step) {
+        self.checkpoints.state_bytes = image.queues.values().map(|queue| self.replay.checkpoint_bytes(queue.id)).sum();
+        self.refresh(image, step);
+        self.replay = Replay::default();
+        self.finish(step);
+    }
+
+    fn refresh(&mut self, image: Arc<MetadataImage>, step: &mut Step) {
+        let partitions = image.topic(QUEUES_TOPIC).map_or(1, |topic| topic.partition_count());
+        let own = image.queues.values().filter(|queue| queue.name.partition(partitions) == self.partition);
+        let own = BTreeMap::from_iter(own.map(|queue| (queue.id, queue)));
+        self.queues.retain(|id, _| own.contains_key(id));
+        self.broken.retain(|id, _| own.contains_key(id));
+
+        for (id, definition) in own {
+            if !self.queues.contains_key(&id) && !self.broken.contains_key(&id) {
+                self.add(definition, step);
+            }
+            if let Ok(hosted) = self.touch(id, step) {
+                hosted.refresh(definition, &image);
+                hosted.store(&mut step.records);
+            }
+        }
+        self.image = image;
+    }
+
+    fn is_empty(&self) -> bool {
+        self.queues.is_empty()
+    }
+
+    fn answer(&mut self, call: Call, step: &mut Step) -> Result<Answer<Reply>, Error> {
+        match call {
+            Call::Queue { id, call } => self.answer_queue(id, *call, step),
+            Call::Summaries => {
+                let broken = self.broken.iter().map(|(id, error)| summary_of_broken(*id, *error));
+                Ok(Answer::Now(Reply::Summaries(self.queues.values().map(Hosted::summary).chain(broken).collect())))
+            }
+            Call::EndTransaction { marker } => {
+                Ok(Answer::Now(Reply::TransactionEnded(self.end_transaction(marker, step))))
+            }
+            Call::Trimmed => Ok(Answer::Now(Reply::Done)),
+        }
+    }
+
+    fn take_effects(&mut self) -> Vec<Trim> {
+        for id in std::mem::take(&mut self.touched) {
+            self.queues.get_mut(&id).into_iter().for_each(Hosted::send);
+        }
+        std::mem::take(&mut self.trims)
+    }
+
+    /// A second seek would forget what was finished in between.
+    fn is_repeatable(call: &Call) -> bool {
+        !matches!(call, Call::Queue { call, .. } if matches!(**call, QueueCall::Seek { .. }))
+    }
+
+    fn expire(&mut self, step: &mut Step) {
+        self.expire_overdue(Duration::ZERO, step);
+    }
+
+    fn finish(&mut self, step: &mut Step) {
+        // The task calls `expire` only when no call waits, which may never be so.
+        self.expire_overdue(OVERDUE_MAX, step);
+        self.last_step = Some(step.now);
+        for id in &self.touched {
+            self.queues.get_mut(id).into_iter().for_each(|hosted| hosted.finish(&mut step.records));
+        }
+
+        if self.has_checkpoint_work() {
+            let state_of = |id| self.queues.get(&id).map(|hosted| hosted.queue.state());
+            let before = self.checkpoints.go_on(self.queues.keys().copied(), state_of, &mut step.records);
+            self.trims.extend(before.map(|before| Trim { partition: PartitionIndex::new(self.partition), before }));
+        }
+    }
+
+    fn next_check(&self) -> Option<Instant> {
+        let checkpoint = self.last_step.filter(|_| self.has_checkpoint_work());
+        checkpoint.or_else(|| self.queues.values().map(|hosted| hosted.next_check.into()).min())
+    }
+}
+
+impl QueueCoordinator {
+    /// The partition whose leader coordinates a queue; `None` if the topic is missing.
+    pub fn partition_of(image: &MetadataImage, queue: &QueueDefinition) -> Option<PartitionRef> {
+        let topic = image.topic(QUEUES_TOPIC)?;
+        Some(PartitionRef::new(topic, PartitionIndex::new(queue.name.partition(topic.partition_count()))))
+    }
+
+    fn expire_overdue(&mut self, by: Duration, step: &Step) {
+        let due = self.queues.iter().filter(|(_, hosted)| hosted.next_check + by <= step.now.into_std());
+        for id in Vec::from_iter(due.map(|(id, _)| *id)) {
+            self.touch(id, step).into_iter().for_each(Hosted::expire);
+        }
+    }
+
+    fn has_checkpoint_work(&self) -> bool {
+        self.broken.is_empty() && self.checkpoints.is_due()
+    }
+
+    /// Hosts a queue with the state that the log has, or with a new one.
+    fn add(&mut self, definition: &Arc<QueueDefinition>, step: &mut Step) {
+        let id = definition.id;
+        let state = match self.replay.take(id) {
+            Some(Ok(state)) => state,
+            Some(Err(error)) => {
+                tracing::error!(queue = %definition.name, %error, "the queue stops, because its state cannot be read");
+                self.broken.insert(id, error);
+                return;
+            }
+            None => {
+                step.records.extend(log::checkpoint(id, &State::default()));
+                State::default()
+            }
+        };
+
+        let (seed, generation) = Uuid::new_v4().as_u64_pair();
+        let queue = Queue::new(state, definition.settings.rules, QueueLimits::default(), now_of(step), seed);
+        self.queues.insert(id, Hosted::new(Arc::clone(definition), queue, generation, step.now.into_std()));
+    }
+
+    /// A queue for its use in a step.
+    fn touch(&mut self, id: QueueId, step: &Step) -> Result<&mut Hosted, QueueError> {
+        let Some(hosted) = self.queues.get_mut(&id) else {
+            return Err(self
+                .broken
+                .get(&id)
+                .map_or(QueueError::Unknown, |error| QueueError::Broken(error.to_string())));
+        };
+        if self.touched.insert(id) {
+            hosted.prepare(now_of(step));
+        }
+        Ok(hosted)
+    }
+
+    fn answer_queue(&mut self, id: QueueId, call: QueueCall, step: &mut Step) -> Result<Answer<Reply>, Error> {
+        if let QueueCall::Lock { producer, number, receipts } = &call {
+            return self.lock(id, (*producer, *number), receipts, step).map(|()| Answer::Now(Reply::Done));
+        }
+        self.looks.admit(self.queues.get(&id).map_or(0, |hosted| hosted.visits(&call)), step.now)?;
+        let image = Arc::clone(&self.image);
+        let hosted = self.touch(id, step)?;
+        let answer = hosted.answer(call, &image);
+        hosted.store(&mut step.records);
+        answer
+    }
+
+    /// The partition learns of the transaction first. So each lock in the log gets its marker, also after a crash.
+    fn lock(
+        &mut self,
+        id: QueueId,
+        (producer, number): (ProducerEpoch, u32),
+        receipts: &[Receipt],
+        step: &mut Step,
+    ) -> Result<(), Error> {
+        self.producers.is_new(producer, number)?;
+        let hosted = self.touch(id, step)?;
+        hosted.check_receipts(receipts.iter().copied())?;
+        hosted.store(&mut step.records);
+        hosted.queue.lock(receipts, producer.id).map_err(|outcome| outcome.error().unwrap_or(QueueError::Finished))?;
+
+        let locks = LogRecord::changes(id, &hosted.queue.take_events());
+        let stamp = self.producers.note_records(producer, number, None, 1, step.wall);
+        step.records.extend([LogRecord::Transaction { queue: id, stamp }].into_iter().chain(locks));
+        Ok(())
+    }
+
+    /// Returns whether the transaction was open. Its marker comes last, for the same reason.
+    fn end_transaction(&mut self, marker: Marker, step: &mut Step) -> bool {
+        let Some(open) = self.producers.end(marker) else { return false };
+        let with_locks = self.queues.iter().filter(|(_, hosted)| hosted.queue.state().has_locks());
+        for id in Vec::from_iter(with_locks.map(|(id, _)| *id)) {
+            if let Ok(hosted) = self.touch(id, step) {
+                hosted.queue.unlock(marker.producer.id, marker.outcome == Outcome::Commit);
+                hosted.store(&mut step.records);
+            }
+        }
+        step.records.push(LogRecord::Marker { marker, timestamp: open.written_at });
+        true
+    }
+}
+
+fn now_of(step: &Step) -> Now {
+    Now { instant: step.now.into_std(), wall: step.wall }
+}
+
+fn summary_of_broken(id: QueueId, error: InvalidEvent) -> Summary {
+    let detail = QueueError::Broken(error.to_string()).to_string();
+    Summary {
+        id,
+        counts: Default::default(),
+        totals: BTreeMap::new(),
+        stalls: vec![Stall { cause: StallCause::State, detail }],
+        waiting_workers: 0,
+        members: 0,
+        next_ready: Vec::new(),
+        sources: BTreeMap::new(),
+        marks: BTreeMap::new(),
+    }
+}

@@ -1,0 +1,123 @@
+//! The partitions that a queue reads, as the metadata has them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tidegate_model::log_state::PartitionRef;
+use tidegate_model::metadata::image::{MetadataImage, Topic};
+use tidegate_model::metadata::queue::{QueueDefinition, Start};
+use tidegate_model::queues::{Queue, SourceId, SourceIndex};
+use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
+
+use super::calls::{SourceRef, SourceRefs};
+
+/// The sources of a queue that it still reads.
+#[derive(Debug, Default)]
+pub(super) struct Sources {
+    pub(super) active: BTreeMap<SourceIndex, Source>,
+    /// Those that this coordinator has seen before their topics were deleted.
+    pub(super) retired: BTreeMap<SourceIndex, Source>,
+    /// The topics from which they were derived, and whether they have dead letters.
+    topics: Vec<(Arc<Topic>, bool)>,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Source {
+    pub(super) of: PartitionRef,
+    pub(super) has_dead_letters: bool,
+    pub(super) has_leader: bool,
+}
+
+impl Sources {
+    /// Adds the partitions that are new, and ends those that are gone. Returns whether anything may have changed.
+    pub(super) fn follow(&mut self, queue: &mut Queue, definition: &QueueDefinition, image: &MetadataImage) -> bool {
+        let topics = topics_of(queue, definition, image);
+        let address = |(topic, has_dead_letters): &(Arc<Topic>, bool)| (Arc::as_ptr(topic), *has_dead_letters);
+        if !topics.is_empty() && topics.iter().map(address).eq(self.topics.iter().map(address)) {
+            return false;
+        }
+
+        let mut left = BTreeMap::from_iter(queue.state().sources().map(|(index, id)| (id, index)));
+        let mut before = std::mem::take(&mut self.active);
+        for (topic, has_dead_letters) in &topics {
+            let has_dead_letters = *has_dead_letters;
+            let count = if has_dead_letters { 1 } else { topic.partitions.len() };
+            for (partition, state) in (0..).map(PartitionIndex::new).zip(topic.partitions.iter().take(count)) {
+                let id = SourceId { topic: topic.id, partition, has_dead_letters };
+                let index = begin(queue, id, left.remove(&id), start_of(definition, id));
+                let of = PartitionRef::new(topic, partition);
+                self.active.insert(index, Source { of, has_dead_letters, has_leader: state.leader.is_some() });
+            }
+        }
+
+        for (id, index) in left {
+            if queue.state().known_end(index) != Offset::ZERO || queue.state().unread(index).is_some() {
+                end(queue, index, by_id(image, id.topic).is_some());
+            }
+            self.retired.extend(before.remove(&index).map(|source| (index, source)));
+        }
+        self.topics = topics;
+        true
+    }
+
+    pub(super) fn index_of(&self, of: &PartitionRef, has_dead_letters: bool) -> Option<SourceIndex> {
+        let mut all = self.active.iter();
+        all.find(|(_, source)| source.of == *of && source.has_dead_letters == has_dead_letters).map(|(index, _)| *index)
+    }
+
+    pub(super) fn reference(&self, queue: &Queue, index: SourceIndex) -> Option<SourceRef> {
+        let source = self.active.get(&index)?;
+        Some(SourceRef {
+            of: source.of.clone(),
+            epoch: queue.read_in(index)?,
+            has_dead_letters: source.has_dead_letters,
+        })
+    }
+
+    pub(super) fn references(&self, queue: &Queue, indexes: impl IntoIterator<Item = SourceIndex>) -> SourceRefs {
+        let mut references = SourceRefs::new();
+        for index in indexes {
+            if !references.contains_key(&index) {
+                references.extend(self.reference(queue, index).map(|source| (index, source)));
+            }
+        }
+        references
+    }
+}
+
+/// The existing topics of a queue. An earlier dead-letter topic stays among them, because it may have redriven records.
+fn topics_of(queue: &Queue, definition: &QueueDefinition, image: &MetadataImage) -> Vec<(Arc<Topic>, bool)> {
+    let settings = &definition.settings;
+    let current = settings.dead_letter_topic.as_ref().and_then(|name| image.topic(name.as_str()));
+    let stored = queue.state().sources().filter(|(_, id)| id.has_dead_letters).map(|(_, id)| id.topic);
+    let earlier = stored.filter(|id| current.is_none_or(|topic| topic.id != *id)).filter_map(|id| by_id(image, id));
+
+    let read = settings.topics.iter().filter_map(|name| image.topic(name.as_str())).map(|topic| (topic, false));
+    let all = read.chain(current.into_iter().chain(earlier).map(|topic| (topic, true)));
+    all.map(|(topic, has_dead_letters)| (Arc::clone(topic), has_dead_letters)).collect()
+}
+
+fn by_id(image: &MetadataImage, id: TopicId) -> Option<&Arc<Topic>> {
+    image.topics.values().find(|topic| topic.id == id)
+}
+
+fn start_of(definition: &QueueDefinition, id: SourceId) -> Start {
+    let starts = definition.starts.get(&id.topic).filter(|_| !id.has_dead_letters);
+    starts.and_then(|starts| starts.get(id.partition.get() as usize)).copied().unwrap_or_default()
+}
+
+/// Reads a source from `start` on, unless the queue reads it already.
+fn begin(queue: &mut Queue, id: SourceId, known: Option<SourceIndex>, start: Start) -> SourceIndex {
+    let Some(index) = known else { return queue.add_source(id, start.offset, start.epoch) };
+    if !id.has_dead_letters && queue.state().unread(index).is_none() {
+        // Its topic was taken out of the queue, and is added again.
+        let _ = queue.seek(index, start.offset, start.epoch);
+    }
+    index
+}
+
+/// Reads a source no more. Its open records are skipped if the topic still exists, and otherwise lost.
+fn end(queue: &mut Queue, index: SourceIndex, exists: bool) {
+    // The index comes from the queue, and a source of dead letters ends only with its topic.
+    let _ = if exists { queue.seek(index, Offset::MAX, LeaderEpoch::ZERO) } else { queue.retire(index) };
+}

@@ -1,0 +1,375 @@
+//! The rules of a coordinator: how transactions open, are decided and end. They have no clock and do no I/O.
+//!
+//! [`http`] and [`kafka`] have the calls of the two kinds of clients.
+
+mod http;
+mod kafka;
+
+use std::time::Duration;
+
+use siphasher::sip::SipHasher13;
+use tidegate_model::error::{AbortReason, Error};
+use tidegate_model::log_state::PartitionRef;
+use tidegate_model::marker::Marker;
+use tidegate_model::metadata::image::{MetadataImage, NodeState};
+use tidegate_model::security::principal::Principal;
+use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, TransactionId, TransactionalId};
+use tokio::time::Instant;
+
+use super::calls::{Call, OpenInPartition, Reply, Write};
+use super::log_record::{self, LogRecord};
+use super::outcomes::Outcomes;
+use super::producers::Producers;
+use super::state::{ENTRY_BYTES, Holder, LastRequest, Phase, Producer, Transaction, age};
+use crate::coordinator::wire::WireError;
+
+pub(super) type Step = crate::coordinator::Step<LogRecord>;
+
+/// A name without a transaction for this long is deleted, as with Kafka's `transactional.id.expiration.ms`.
+const NAME_LIFETIME: Duration = Duration::from_secs(7 * 24 * 3_600);
+/// The time between two removals of old names and outcomes.
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(10);
+/// How long the record of a finished transaction waits for another write.
+const COMPLETION_DELAY: Duration = Duration::from_secs(1);
+/// The key of the tombstones that only prove the leadership.
+const CONFIRMATION_KEY: &str = "__confirmation";
+
+/// The state of one partition of `__transaction_state`.
+#[derive(Debug, Clone)]
+pub(super) struct Transactions {
+    partition: PartitionIndex,
+    epoch: LeaderEpoch,
+    /// New producer ids are derived from it. It differs in each replay.
+    seed: u64,
+    producers: Producers,
+    pub(super) outcomes: Outcomes,
+    /// Records that no answer waits for. If they are lost, the markers are sent again.
+    completions: Vec<LogRecord>,
+    completions_due: Option<Instant>,
+    cleanup_at: Option<Instant>,
+    /// The markers to send when the records of the step are acknowledged.
+    pub(super) endings: Vec<Ending>,
+    /// The names whose waiting callers go on.
+    pub(super) woken: Vec<Woken>,
+}
+
+/// The markers of one decision.
+#[derive(Debug, Clone)]
+pub struct Ending {
+    pub id: TransactionId,
+    pub reason: Option<AbortReason>,
+    pub markers: Vec<AddressedMarker>,
+}
+
+#[derive(Debug, Clone)]
+pub struct AddressedMarker {
+    pub of: PartitionRef,
+    pub marker: Marker,
+    /// The last stable offset at which readers get all records of the transaction.
+    pub visible_at: Option<Offset>,
+}
+
+/// A step or a transaction of a name has ended.
+#[derive(Debug, Clone)]
+pub(super) struct Woken {
+    pub(super) name: TransactionalId,
+    pub(super) is_visible: bool,
+}
+
+/// A reply, and when it leaves.
+#[derive(Debug, Clone)]
+pub(super) struct Decision {
+    pub(super) reply: Reply,
+    /// The reply waits until this name is [`Woken`], but not for long.
+    pub(super) waits_for: Option<TransactionalId>,
+}
+
+impl Reply {
+    fn now(self) -> Decision {
+        Decision { reply: self, waits_for: None }
+    }
+
+    fn after(self, name: &TransactionalId) -> Decision {
+        Decision { reply: self, waits_for: Some(name.clone()) }
+    }
+
+    /// The reply for a caller whose wait has ended in time.
+    pub(super) fn when(mut self, woken: &Woken) -> Self {
+        if let Self::Ended(ended) = &mut self {
+            ended.is_visible = woken.is_visible;
+        }
+        self
+    }
+}
+
+impl Transactions {
+    pub(super) fn new(partition: PartitionIndex, epoch: LeaderEpoch, seed: u64) -> Self {
+        Self {
+            partition,
+            epoch,
+            seed,
+            producers: Producers::default(),
+            outcomes: Outcomes::default(),
+            completions: Vec::new(),
+            completions_due: None,
+            cleanup_at: None,
+            endings: Vec::new(),
+            woken: Vec::new(),
+        }
+    }
+
+    pub(super) fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), WireError> {
+        let (name, producer) = log_record::decode(key, value)?;
+        let before = self.producers.take(&name).filter(|before| before.unfinished().is_some());
+        let Some(mut producer) = producer else { return Ok(()) };
+
+        self.outcomes.note_record(producer.updated_at);
+
+        // Only the decision has the key and the results.
+        if let Some(last) = producer.transaction.as_ref().filter(|last| last.phase == Phase::Ended)
+            && let Some(mut ended) = before.and_then(|before| before.ended(&name)).filter(|ended| ended.id == last.id)
+        {
+            ended.is_visible = last.is_visible;
+            self.outcomes.add(ended, None);
+        }
+
+        // An earlier coordinator may have begun a transaction without a record.
+        producer.is_spent = producer.holder != Holder::Kafka;
+        self.producers.insert(&name, Box::new(producer));
+        Ok(())
+    }
+
+    /// Ends the replay. Decisions are carried out, and open transactions keep their deadlines.
+    pub(super) fn begin(&mut self, step: &mut Step) {
+        for name in self.producers.names(|producer| producer.unfinished().is_some()) {
+            self.producers.change(&name, |Producer { transaction, timeout, last_request, .. }| {
+                *last_request = Some(LastRequest { connection: None, not_after: step.now });
+                if let Some(open) = transaction.as_mut().filter(|it| it.phase == Phase::Open) {
+                    open.deadline = Some(step.now + timeout.saturating_sub(age(open.id.begun_at, step.wall)));
+                }
+            });
+            self.send_markers(&name);
+        }
+        self.outcomes.begin(step.now);
+        self.expire(step);
+    }
+
+    /// Aborts the transactions whose step was being written by a node that is gone.
+    pub(super) fn refresh(&mut self, image: &MetadataImage, step: &mut Step) {
+        let is_gone = |write: &Write| {
+            let node = image.nodes.get(&write.node).filter(|node| Some(node.since) > write.online_since);
+            write.online_since.is_some()
+                && node.is_some_and(|node| matches!(node.state, NodeState::Fenced | NodeState::Online))
+        };
+        for name in self.producers.names(|it| it.open().and_then(|open| open.writing.as_ref()).is_some_and(is_gone)) {
+            self.decide(&name, Some(AbortReason::StepFailed), step);
+        }
+    }
+
+    pub(super) fn answer(&mut self, call: Call, step: &mut Step) -> Result<Decision, Error> {
+        self.expire(step);
+        let decision = match call {
+            Call::Begin(begin) => self.begin_transaction(begin, step),
+            Call::FindKey { key } => self.find_key(key, None).map(|found| {
+                self.confirm(step);
+                found.unwrap_or(Reply::Done.now())
+            }),
+            Call::BeginStep { id, access, number, write } => self.begin_step(id, &access, number, write, step),
+            Call::EndStep { id, attempt, written } => self.end_step(id, attempt, written, step),
+            Call::FailStep { id, is_settled } => self.fail_step(id, is_settled, step),
+            Call::Commit { id, access, steps } => self.commit(id, &access, steps, step),
+            Call::Abort { id, access } => self.abort(id, &access, step),
+            Call::Claim { name, owner, follows } => self.claim(&name, owner, follows, step),
+            Call::Kafka { name, call, connection } => {
+                let decision = self.answer_kafka(&name, call, connection, step);
+                // The transaction goes on with the next coordinator, so a replaced one must give no answer.
+                if !matches!(decision, Ok(Decision { reply: Reply::Busy | Reply::Seal { .. }, .. })) {
+                    self.confirm(step);
+                }
+                decision
+            }
+            Call::Names { only } => Ok(self.describe_names(only.as_ref()).now()),
+            Call::FindOrphans { open } => Ok(self.find_orphans(open, step).now()),
+            Call::Describe { id, access } => self.describe(id, &access, step),
+            Call::List { access } => {
+                let is_allowed = |it: &Transaction| access.allows(it.owner.as_ref(), it.scope);
+                let all = self.producers.iter().filter(|(_, producer)| producer.unfinished().is_some_and(is_allowed));
+                Ok(Reply::Described(all.filter_map(|(name, it)| it.describe(name, step.wall)).collect()).now())
+            }
+            Call::Usage => Ok(Reply::Usage(self.producers.usage()).now()),
+            Call::Marked { id, is_visible } => {
+                self.finish(id, is_visible, step);
+                Ok(Reply::Done.now())
+            }
+        };
+
+        // The caller may have its epoch from a later coordinator.
+        if matches!(decision, Err(Error::ProducerFenced { .. })) {
+            self.confirm(step);
+        }
+        decision
+    }
+
+    /// Aborts the transactions whose deadline has passed, and removes old names and outcomes.
+    pub(super) fn expire(&mut self, step: &mut Step) {
+        self.outcomes.keys.tick(step.now);
+        while let Some((_, name)) = self.producers.next_deadline().filter(|(at, _)| *at <= step.now).cloned() {
+            self.decide(&name, Some(AbortReason::Timeout), step);
+        }
+        if self.completions_due.is_some_and(|at| at <= step.now) {
+            self.write_completions(step);
+        }
+        if self.cleanup_at > Some(step.now) {
+            return;
+        }
+
+        self.cleanup_at = Some(step.now + CLEANUP_INTERVAL);
+        self.outcomes.expire(step.now);
+        let wall = step.wall;
+        for name in self.producers.names(|it| it.unfinished().is_none() && age(it.updated_at, wall) > NAME_LIFETIME) {
+            self.producers.take(&name);
+            self.record(&name, step);
+        }
+    }
+
+    pub(super) fn next_check(&self) -> Option<Instant> {
+        let deadline = self.producers.next_deadline().map(|(at, _)| *at);
+        [deadline, self.completions_due, self.cleanup_at].into_iter().flatten().min()
+    }
+
+    fn new_producer(&mut self) -> ProducerEpoch {
+        self.seed = self.seed.wrapping_add(1);
+        ProducerEpoch::first(self.partition, SipHasher13::new().hash(&self.seed.to_le_bytes()))
+    }
+
+    /// Takes the producer of a name out, or makes one.
+    fn take_or_new(&mut self, name: &TransactionalId) -> Box<Producer> {
+        self.producers.take(name).unwrap_or_else(|| Box::new(Producer::new(self.new_producer())))
+    }
+
+    /// Checks that `owner` can become the owner of a name.
+    fn check_room_for_name(&self, name: &TransactionalId, owner: Option<&Principal>) -> Result<(), Error> {
+        let is_owner = self.producers.get(name).is_some_and(|producer| producer.owner.as_ref() == owner);
+        if is_owner { Ok(()) } else { self.producers.check_room(owner, ENTRY_BYTES, false) }
+    }
+
+    /// Opens a transaction for a name that has no unfinished one. `prepare` completes it.
+    fn open(
+        &mut self,
+        name: &TransactionalId,
+        timeout: Duration,
+        step: &Step,
+        prepare: impl FnOnce(&mut Transaction),
+    ) -> TransactionId {
+        let mut producer = self.take_or_new(name);
+        if producer.is_spent {
+            producer.raise_epoch(self.new_producer());
+        }
+
+        let id = TransactionId { begun_at: step.wall, producer: producer.current, is_single_request: false };
+        let transaction = producer.transaction.insert(Transaction::new(id));
+        transaction.deadline = Some(step.now.checked_add(timeout).unwrap_or(step.now));
+        prepare(transaction);
+
+        let id = transaction.id;
+        producer.timeout = timeout;
+        producer.replaced = None;
+        producer.updated_at = step.wall;
+        self.producers.insert(name, producer);
+        id
+    }
+
+    fn change_transaction(&mut self, name: &TransactionalId, change: impl FnOnce(&mut Transaction)) {
+        self.producers.change(name, |producer| producer.transaction.as_mut().map_or((), change));
+    }
+
+    /// Commits the open transaction of a name, or aborts it for a reason.
+    fn decide(&mut self, name: &TransactionalId, reason: Option<AbortReason>, step: &mut Step) {
+        let fresh = self.new_producer();
+        self.producers.change(name, |producer| {
+            let Some(transaction) = &mut producer.transaction else { return };
+            transaction.phase = Phase::Ending;
+            transaction.reason = reason;
+            transaction.deadline = None;
+
+            // A late batch would keep the producer's next transactions out of its partition for a while.
+            producer.is_spent = transaction.writing.take().is_some();
+            producer.updated_at = step.wall;
+            if !transaction.keeps_epoch {
+                producer.raise_epoch(fresh);
+            }
+        });
+        self.record(name, step);
+        self.send_markers(name);
+    }
+
+    /// Sends the markers of a name's transaction, if that is decided.
+    fn send_markers(&mut self, name: &TransactionalId) {
+        let transaction = self.producers.get(name).and_then(Producer::unfinished);
+        let Some(transaction) = transaction.filter(|it| it.phase == Phase::Ending) else { return };
+
+        let markers = transaction.partitions.iter().map(|(of, participant)| AddressedMarker {
+            of: of.clone(),
+            marker: Marker {
+                producer: transaction.id.producer,
+                first_offset: participant.first_offset.filter(|_| transaction.keeps_epoch),
+                outcome: transaction.outcome(),
+                coordinator_epoch: self.epoch,
+            },
+            visible_at: participant.records_end.filter(|_| transaction.reason.is_none()),
+        });
+        self.endings.push(Ending { id: transaction.id, reason: transaction.reason, markers: markers.collect() });
+    }
+
+    /// Ends a transaction whose markers are delivered.
+    fn finish(&mut self, id: TransactionId, is_visible: bool, step: &Step) {
+        let Some((name, producer)) = self.producers.with_transaction(id.producer) else { return };
+        let name = name.clone();
+        if let Some(mut ended) = producer.ended(&name) {
+            ended.is_visible = is_visible;
+            self.outcomes.add(ended, Some(step.now));
+        }
+
+        self.producers.change(&name, |producer| {
+            producer.updated_at = step.wall;
+            // A partition may still have the aborted transaction open.
+            let is_aborted = producer.unfinished().is_some_and(|it| it.reason.is_some());
+            producer.is_spent |= is_aborted && !is_visible && producer.holder != Holder::Kafka;
+            producer.transaction.iter_mut().for_each(|transaction| transaction.finish(is_visible));
+        });
+        self.completions.push(log_record::encode(name.as_str(), self.producers.get(&name)));
+        self.completions_due.get_or_insert(step.now + COMPLETION_DELAY);
+        self.woken.push(Woken { name, is_visible });
+    }
+
+    fn find_orphans(&mut self, mut open: Vec<OpenInPartition>, step: &mut Step) -> Reply {
+        open.retain(|open| {
+            let known = self.producers.with_transaction(open.producer).and_then(|(_, producer)| producer.unfinished());
+            known.is_none_or(|known| known.reason.is_some() || !known.partitions.contains_key(&open.of))
+        });
+        if !open.is_empty() {
+            self.confirm(step);
+        }
+        Reply::Orphans { orphans: open, coordinator_epoch: self.epoch }
+    }
+
+    /// Writes the state of a name.
+    fn record(&mut self, name: &TransactionalId, step: &mut Step) {
+        self.write_completions(step);
+        step.records.push(log_record::encode(name.as_str(), self.producers.get(name)));
+    }
+
+    fn write_completions(&mut self, step: &mut Step) {
+        step.records.append(&mut self.completions);
+        self.completions_due = None;
+    }
+
+    /// Makes the answers of the step wait for a write, which a replaced coordinator cannot finish. Each answer that
+    /// rests on not knowing something needs this.
+    fn confirm(&mut self, step: &mut Step) {
+        self.write_completions(step);
+        if step.records.is_empty() {
+            step.records.push(log_record::encode(CONFIRMATION_KEY, None));
+        }
+    }
+}

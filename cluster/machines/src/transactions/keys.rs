@@ -1,0 +1,125 @@
+//! The keys of committed requests. No key is forgotten within its window: without room, new keys are refused.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use tidegate_model::error::Error;
+use tidegate_model::security::principal::Principal;
+use tidegate_model::share::share;
+use tidegate_types::topic_config::Durability;
+use tidegate_types::{ProducerEpoch, Timestamp, TransactionId};
+use tokio::time::Instant;
+
+use super::calls::{Ended, RequestKey};
+use super::state::age;
+
+/// How long a request can be repeated. The log keeps its decision for longer.
+pub const WINDOW: Duration = Duration::from_secs(600);
+/// How long a key is kept. The margin covers jumps of the clocks in a replay.
+pub(super) const KEY_LIFETIME: Duration = WINDOW.saturating_add(Duration::from_secs(10));
+/// The most time that a replay counts between two records. A longer gap may be the jump of a clock.
+const GAP_MAX: Duration = Duration::from_secs(1);
+/// The keys of one coordinator. Each takes about 80 bytes.
+const KEYS_MAX: usize = 1 << 17;
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Keys {
+    commits: BTreeMap<i64, Commit>,
+    /// The oldest key of each owner comes first.
+    owners: BTreeMap<Option<Principal>, VecDeque<Expiry>>,
+    /// The time that the replayed records span, and the time since the replay.
+    elapsed: Duration,
+    last_record_at: Option<Timestamp>,
+    last_tick: Option<Instant>,
+}
+
+/// An outcome without its results. The parts of its id are separate fields, which saves their padding.
+#[derive(Debug, Clone, Copy)]
+struct Commit {
+    content: i32,
+    begun_at: Timestamp,
+    producer_id: i64,
+    epoch: i16,
+    is_visible: bool,
+    durability: Durability,
+    /// The second of [`Keys::elapsed`] in which the key expires.
+    until: u64,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Expiry {
+    key: i64,
+    until: u64,
+}
+
+impl Keys {
+    /// The outcome of a key, without its results, owner and name.
+    pub(super) fn get(&self, key: i64) -> Option<Ended> {
+        let Commit { content, begun_at, producer_id, epoch, is_visible, durability, .. } = *self.commits.get(&key)?;
+        let producer = ProducerEpoch { id: producer_id, epoch };
+        Some(Ended {
+            id: TransactionId { begun_at, producer, is_single_request: true },
+            owner: None,
+            name: None,
+            reason: None,
+            steps: 1,
+            is_visible,
+            durability,
+            key: Some(RequestKey { id: key, content }),
+            results: None,
+        })
+    }
+
+    /// Checks that an owner can begin a request with a new key. The requests under way have their own limit.
+    ///
+    /// # Errors
+    /// [`Error::Overloaded`].
+    pub(super) fn check_room(&self, owner: Option<&Principal>) -> Result<(), Error> {
+        let free = KEYS_MAX.saturating_sub(self.commits.len());
+        let held = self.owners.get(&owner.cloned()).map_or(0, VecDeque::len);
+        let has_room = if owner.is_some() { held < share(held, free) } else { free > 0 };
+        if has_room { Ok(()) } else { Err(Error::Overloaded { what: "the caller's idempotency keys of transactions" }) }
+    }
+
+    pub(super) fn add(&mut self, key: RequestKey, ended: &Ended) {
+        let Ended { id: TransactionId { begun_at, producer, .. }, is_visible, durability, .. } = *ended;
+        let ProducerEpoch { id: producer_id, epoch } = producer;
+        let until = (self.elapsed + KEY_LIFETIME).as_secs();
+
+        let commit = Commit { content: key.content, begun_at, producer_id, epoch, is_visible, durability, until };
+        self.commits.insert(key.id, commit);
+        self.owners.entry(ended.owner.clone()).or_default().push_back(Expiry { key: key.id, until });
+    }
+
+    /// Lets the time between two replayed records pass. Otherwise the expired keys of the log would take all room.
+    pub(super) fn note_record(&mut self, written_at: Timestamp) {
+        let before = self.last_record_at.replace(written_at).unwrap_or(written_at);
+        self.pass(age(before, written_at).min(GAP_MAX));
+    }
+
+    /// Lets the time since the last tick pass.
+    pub(super) fn tick(&mut self, now: Instant) {
+        let before = self.last_tick.replace(now).unwrap_or(now);
+        self.pass(now.saturating_duration_since(before));
+    }
+
+    fn pass(&mut self, time: Duration) {
+        let before = self.elapsed.as_secs();
+        self.elapsed += time;
+        let second = self.elapsed.as_secs();
+        if second == before {
+            return;
+        }
+
+        self.owners.retain(|_, queue| {
+            while let Some(Expiry { key, until }) = queue.pop_front_if(|oldest| oldest.until <= second) {
+                // The log has a key twice if it was used again after its window.
+                if self.commits.get(&key).is_some_and(|commit| commit.until == until) {
+                    self.commits.remove(&key);
+                }
+            }
+            queue.shrink_to(2 * queue.len());
+            !queue.is_empty()
+        });
+    }
+}

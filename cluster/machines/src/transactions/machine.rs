@@ -1,0 +1,125 @@
+//! The transactions as the state machine of a coordinator.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidegate_model::error::Error;
+use tidegate_model::metadata::image::MetadataImage;
+use tidegate_types::{BatchHeader, LeaderEpoch, PartitionIndex, Record, TransactionalId};
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::calls::{Call, Reply};
+use super::decisions::{Decision, Ending, Step, Transactions};
+use super::log_record::LogRecord;
+use crate::coordinator::wire::WireError;
+use crate::coordinator::{Answer, InternalTopic, StateMachine};
+use crate::json_messages;
+
+/// The topic with the state of all transactions.
+pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
+/// How long a reply waits for markers, or for an earlier request.
+const REPLY_WAIT: Duration = Duration::from_secs(1);
+
+/// The transactions of one partition, and the callers that wait for them.
+#[derive(Debug)]
+pub struct TransactionCoordinator {
+    transactions: Transactions,
+    waiting: HashMap<TransactionalId, Vec<Waiter>>,
+}
+
+#[derive(Debug)]
+struct Waiter {
+    sender: oneshot::Sender<Reply>,
+    reply: Reply,
+}
+
+impl Default for TransactionCoordinator {
+    fn default() -> Self {
+        Self::leading(PartitionIndex::new(0), LeaderEpoch::ZERO)
+    }
+}
+
+json_messages!(Call, Reply);
+
+impl StateMachine for TransactionCoordinator {
+    /// A lost decision would tear its transaction, so no default of the cluster weakens this topic.
+    const TOPIC: InternalTopic = InternalTopic {
+        name: TRANSACTIONS_TOPIC,
+        partitions: 50,
+        config: &[
+            ("cleanup.policy", "compact"),
+            ("durability", "fsync"),
+            ("max.compaction.lag.ms", "9223372036854775807"),
+            ("min.compaction.lag.ms", "900000"),
+            ("segment.bytes", "16777216"),
+            ("unclean.leader.election.enable", "false"),
+        ],
+    };
+    const QUEUE: &'static str = "requests waiting for the coordinator of the transaction";
+
+    type Call = Call;
+    type Reply = Reply;
+    type Record = LogRecord;
+    type Effect = Ending;
+
+    fn leading(partition: PartitionIndex, epoch: LeaderEpoch) -> Self {
+        let (high, low) = Uuid::new_v4().as_u64_pair();
+        Self { transactions: Transactions::new(partition, epoch, high ^ low), waiting: HashMap::new() }
+    }
+
+    fn encode(record: &LogRecord) -> (Vec<u8>, Option<Vec<u8>>) {
+        (record.key.clone(), record.value.clone())
+    }
+
+    fn large_bytes(record: &LogRecord) -> usize {
+        record.value.as_ref().map_or(0, Vec::len)
+    }
+
+    fn replay(&mut self, _: &BatchHeader, record: &Record<'_>) -> Result<(), WireError> {
+        self.transactions.replay(record.key.unwrap_or_default(), record.value)
+    }
+
+    fn begin(&mut self, _: Arc<MetadataImage>, step: &mut Step) {
+        self.transactions.begin(step);
+    }
+
+    fn refresh(&mut self, image: Arc<MetadataImage>, step: &mut Step) {
+        self.transactions.refresh(&image, step);
+    }
+
+    fn answer(&mut self, call: Call, step: &mut Step) -> Result<Answer<Reply>, Error> {
+        let decision = self.transactions.answer(call, step);
+        for woken in self.transactions.woken.drain(..) {
+            for Waiter { sender, reply } in self.waiting.remove(&woken.name).unwrap_or_default() {
+                let _ = sender.send(reply.when(&woken));
+            }
+        }
+
+        let Decision { reply, waits_for } = decision?;
+        let Some(name) = waits_for else { return Ok(Answer::Now(reply)) };
+        let (sender, later) = oneshot::channel();
+        let waiters = self.waiting.entry(name).or_default();
+        waiters.retain(|waiter| !waiter.sender.is_closed());
+        waiters.push(Waiter { sender, reply: reply.clone() });
+        Ok(Answer::Later { reply: later, at_most: REPLY_WAIT, otherwise: reply })
+    }
+
+    fn take_effects(&mut self) -> Vec<Ending> {
+        std::mem::take(&mut self.transactions.endings)
+    }
+
+    fn is_repeatable(_: &Call) -> bool {
+        true
+    }
+
+    fn expire(&mut self, step: &mut Step) {
+        self.transactions.expire(step);
+    }
+
+    fn next_check(&self) -> Option<Instant> {
+        self.transactions.next_check()
+    }
+}

@@ -1,0 +1,128 @@
+//! The ended transactions that a client may ask about: long ones, and committed requests with a key.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use tidegate_model::security::principal::Principal;
+use tidegate_types::{Timestamp, TransactionId};
+use tokio::time::Instant;
+
+use super::calls::Ended;
+use super::keys::{Keys, WINDOW};
+use super::state::age;
+
+/// The memory of one coordinator. Beyond it, the owner with the most loses its oldest outcomes, but no key.
+const BYTES_MAX: usize = 8 << 20;
+/// About the memory of an outcome without its results.
+const OUTCOME_BYTES: usize = 320;
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Outcomes {
+    by_id: BTreeMap<TransactionId, Box<Ended>>,
+    pub(super) keys: Keys,
+    owners: BTreeMap<Option<Principal>, OwnerQueue>,
+    bytes: usize,
+    /// The latest begin of a forgotten long transaction, or of one whose records the log may have lost.
+    forgotten_until: Timestamp,
+}
+
+#[derive(Debug, Clone, Default)]
+struct OwnerQueue {
+    oldest_first: VecDeque<Remembered>,
+    bytes: usize,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Remembered {
+    id: TransactionId,
+    /// `None` during the replay.
+    until: Option<Instant>,
+}
+
+impl Outcomes {
+    pub(super) fn get(&self, id: TransactionId) -> Option<&Ended> {
+        self.by_id.get(&id).map(AsRef::as_ref)
+    }
+
+    pub(super) fn with_key(&self, key: i64) -> Option<Ended> {
+        let brief = self.keys.get(key)?;
+        Some(self.get(brief.id).cloned().unwrap_or(brief))
+    }
+
+    /// Whether a commit of this transaction would still be remembered.
+    pub(super) fn would_have(&self, id: TransactionId, wall: Timestamp) -> bool {
+        let is_recent = age(id.begun_at, wall).max(age(wall, id.begun_at)) < WINDOW;
+        !id.is_single_request && is_recent && id.begun_at > self.forgotten_until
+    }
+
+    /// Notes the time of a record in the log. Compaction may have removed decisions that are much older, also if this
+    /// node's clock is behind.
+    pub(super) fn note_record(&mut self, written_at: Timestamp) {
+        let window_ms = i64::try_from(WINDOW.as_millis()).unwrap_or(i64::MAX);
+        self.note_forgotten(Timestamp::from_millis(written_at.millis().saturating_sub(window_ms)));
+        self.keys.note_record(written_at);
+    }
+
+    fn note_forgotten(&mut self, begun_at: Timestamp) {
+        self.forgotten_until = self.forgotten_until.max(begun_at);
+    }
+
+    /// Remembers an outcome, unless nobody can ask for it. `now` is `None` during the replay.
+    pub(super) fn add(&mut self, ended: Ended, now: Option<Instant>) {
+        let id = ended.id;
+        let key = ended.key.filter(|_| ended.reason.is_none());
+        if (id.is_single_request && key.is_none()) || self.by_id.contains_key(&id) {
+            return;
+        }
+
+        let queue = self.owners.entry(ended.owner.clone()).or_default();
+        queue.oldest_first.push_back(Remembered { id, until: now.map(|now| now + WINDOW) });
+        queue.bytes += bytes_of(&ended);
+        self.bytes += bytes_of(&ended);
+        if let Some(key) = key {
+            self.keys.add(key, &ended);
+        }
+        self.by_id.insert(id, Box::new(ended));
+
+        while self.bytes > BYTES_MAX
+            && let Some(queue) = self.owners.values_mut().max_by_key(|queue| queue.bytes)
+            && let Some(oldest) = queue.oldest_first.pop_front()
+        {
+            self.forget(oldest.id);
+        }
+    }
+
+    /// Ends the replay. Another node's clock has given the times, so each outcome gets a whole window.
+    pub(super) fn begin(&mut self, now: Instant) {
+        for remembered in self.owners.values_mut().flat_map(|queue| &mut queue.oldest_first) {
+            remembered.until = Some(now + WINDOW);
+        }
+    }
+
+    pub(super) fn expire(&mut self, now: Instant) {
+        let mut expired = Vec::new();
+        for queue in self.owners.values_mut() {
+            while let Some(oldest) = queue.oldest_first.pop_front_if(|oldest| oldest.until <= Some(now)) {
+                expired.push(oldest.id);
+            }
+        }
+        expired.into_iter().for_each(|id| self.forget(id));
+        self.owners.retain(|_, queue| !queue.oldest_first.is_empty());
+    }
+
+    /// Removes an outcome that has left its queue.
+    fn forget(&mut self, id: TransactionId) {
+        let Some(ended) = self.by_id.remove(&id) else { return };
+        self.bytes -= bytes_of(&ended);
+        if let Some(queue) = self.owners.get_mut(&ended.owner) {
+            queue.bytes -= bytes_of(&ended);
+        }
+
+        if ended.key.is_none() {
+            self.note_forgotten(id.begun_at);
+        }
+    }
+}
+
+fn bytes_of(ended: &Ended) -> usize {
+    OUTCOME_BYTES + ended.results.as_ref().map_or(0, String::len)
+}

@@ -1,0 +1,300 @@
+//! Positions that clients keep as opaque bytes: the cursor of a topic's reader, and what it shares with that of a
+//! group's member.
+//!
+//! ```text
+//!   kind (1 byte) │ flags (1 byte) │ partitions │ checksum (4)
+//!   each partition: distance from the one before, next offset, leader epoch (LEB128)
+//! ```
+//!
+//! With the flag [`HAS_FLOORS`], each partition also has the distance from its next offset up to its tombstone floor.
+
+use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
+use twox_hash::XxHash3_64;
+
+use crate::error::InvalidCursor;
+use crate::metadata::image::Topic;
+
+/// The first byte of a [`TopicCursor`]. That of a member's cursor is 1.
+const KIND: u8 = 2;
+const IS_WHOLE: u8 = 1;
+const IS_IN_STATE: u8 = 2;
+const HAS_FLOORS: u8 = 4;
+const CHECKSUM_BYTES: usize = 4;
+
+/// How far a reader is in a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LogPosition {
+    /// The topic.
+    pub topic: TopicId,
+    /// The partition.
+    pub partition: PartitionIndex,
+    /// The offset of the next record.
+    pub next_offset: Offset,
+    /// The leader epoch in which the reader was there.
+    pub epoch: LeaderEpoch,
+    /// The reader needs no tombstone below this offset: it has not got the values that they delete, or it was told of
+    /// their removal.
+    pub tombstone_floor: Offset,
+}
+
+/// Why a reader does not simply go on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum GapReason {
+    /// Records were deleted before the reader has got them.
+    Retention,
+    /// The log has lost records that the reader has got.
+    Truncation,
+    /// Tombstones were removed before the reader has got them. Its position stays.
+    Compaction,
+}
+
+impl GapReason {
+    /// Its name for clients.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Retention => "retention",
+            Self::Truncation => "truncation",
+            Self::Compaction => "compaction",
+        }
+    }
+}
+
+/// A change of a partition that concerns a reader.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Gap {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// The offset that was next.
+    pub from: Offset,
+    /// The offset at which the reader goes on.
+    pub to: Offset,
+    /// What has happened.
+    pub reason: GapReason,
+}
+
+/// A cursor in the present logs of its topic.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ResumedCursor {
+    /// The positions.
+    pub cursor: TopicCursor,
+    /// What the reader has got before a restore, and the backup did not have. These partitions need not exist.
+    pub gaps: Vec<Gap>,
+}
+
+/// How far a reader is in the partitions of one topic.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TopicCursor {
+    /// Whether the reader follows all partitions, also those that are added later.
+    pub is_whole: bool,
+    /// Whether the reader still gets only the latest record of each key.
+    pub is_in_state: bool,
+    /// The positions, in ascending order of their partitions.
+    pub positions: Vec<LogPosition>,
+}
+
+impl TopicCursor {
+    /// The bytes of the cursor.
+    pub fn encode(&self, topic: TopicId) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(32 + 8 * self.positions.len());
+        let has_floors = self.positions.iter().any(|at| at.tombstone_floor > at.next_offset);
+        let flags = u8::from(self.is_whole) * IS_WHOLE
+            + u8::from(self.is_in_state) * IS_IN_STATE
+            + u8::from(has_floors) * HAS_FLOORS;
+        bytes.extend([KIND, flags]);
+
+        let mut expected = 0;
+        for at in &self.positions {
+            put(&mut bytes, u64::from(at.partition.get() - expected));
+            put(&mut bytes, at.next_offset.get());
+            put(&mut bytes, u64::try_from(at.epoch.get()).unwrap_or(0));
+            if has_floors {
+                put_floor(&mut bytes, at.tombstone_floor, at.next_offset);
+            }
+            expected = at.partition.get() + 1;
+        }
+        seal(bytes, topic.get().as_bytes())
+    }
+
+    /// Reads a cursor of `topic`, or of a topic from which that one was restored.
+    ///
+    /// # Errors
+    /// [`InvalidCursor`].
+    pub fn resume(bytes: &[u8], topic: &Topic) -> Result<ResumedCursor, InvalidCursor> {
+        if let Ok(cursor) = Self::decode(bytes, topic.id) {
+            return Ok(ResumedCursor { cursor, gaps: Vec::new() });
+        }
+        let history = &topic.history;
+        let found = history.sources.iter().find_map(|source| Some((source, Self::decode(bytes, source.id).ok()?)));
+        let (source, mut cursor) = found.ok_or(InvalidCursor)?;
+
+        let mut gaps = Vec::new();
+        for at in &mut cursor.positions {
+            let index = at.partition.get() as usize;
+            let kept =
+                |offset| source.partitions.get(index).map_or(Offset::ZERO, |saved| saved.resume_at(offset, at.epoch));
+            let next_offset = kept(at.next_offset);
+            // The largest offset stands for the end of an epoch.
+            if next_offset < at.next_offset && at.next_offset != Offset::MAX {
+                let partition = TopicPartition { topic: topic.name.clone(), partition: at.partition };
+                gaps.push(Gap { partition, from: at.next_offset, to: next_offset, reason: GapReason::Truncation });
+            }
+
+            let epoch = history.restored_in.get(index).copied().unwrap_or(LeaderEpoch::ZERO);
+            *at = LogPosition {
+                topic: topic.id,
+                partition: at.partition,
+                next_offset,
+                epoch,
+                tombstone_floor: kept(at.tombstone_floor),
+            };
+        }
+        Ok(ResumedCursor { cursor, gaps })
+    }
+
+    /// Reads a cursor that is sealed with `topic`. Its partitions need not exist.
+    fn decode(bytes: &[u8], topic: TopicId) -> Result<Self, InvalidCursor> {
+        let [KIND, flags @ 0..8, rest @ ..] = unseal(bytes, topic.get().as_bytes())? else { return Err(InvalidCursor) };
+        let mut rest = rest;
+        let mut positions = Vec::new();
+        let mut expected = 0_u16;
+        while !rest.is_empty() {
+            let index = expected.checked_add(number(&mut rest)?).ok_or(InvalidCursor)?;
+            expected = index.checked_add(1).ok_or(InvalidCursor)?;
+            let next_offset = Offset::new(take(&mut rest)?).ok_or(InvalidCursor)?;
+            let epoch = LeaderEpoch::new(number(&mut rest)?);
+            let tombstone_floor =
+                if flags & HAS_FLOORS == 0 { Offset::ZERO } else { take_floor(&mut rest, next_offset)? };
+            positions.push(LogPosition {
+                topic,
+                partition: PartitionIndex::new(index.into()),
+                next_offset,
+                epoch,
+                tombstone_floor,
+            });
+        }
+        Ok(Self { is_whole: flags & IS_WHOLE != 0, is_in_state: flags & IS_IN_STATE != 0, positions })
+    }
+}
+
+/// Appends a checksum. It finds cursors that were cut short, changed by mistake, or mixed up. It is no protection: a
+/// client may read what it may ask for.
+pub fn seal(mut fields: Vec<u8>, owner: &[u8]) -> Vec<u8> {
+    fields.extend(checksum(&fields, owner));
+    fields
+}
+
+/// Checks the checksum, and returns the bytes before it.
+pub fn unseal<'b>(bytes: &'b [u8], owner: &[u8]) -> Result<&'b [u8], InvalidCursor> {
+    let (fields, stated) = bytes.split_last_chunk().ok_or(InvalidCursor)?;
+    if *stated == checksum(fields, owner) { Ok(fields) } else { Err(InvalidCursor) }
+}
+
+fn checksum(fields: &[u8], owner: &[u8]) -> [u8; CHECKSUM_BYTES] {
+    let hash = XxHash3_64::oneshot(&[owner, fields].concat()).to_be_bytes();
+    [hash[0], hash[1], hash[2], hash[3]]
+}
+
+pub fn put(bytes: &mut Vec<u8>, mut value: u64) {
+    loop {
+        let low = u8::try_from(value & 0x7f).unwrap_or_default();
+        value >>= 7;
+        if value == 0 {
+            return bytes.push(low);
+        }
+        bytes.push(low | 0x80);
+    }
+}
+
+pub fn take(rest: &mut &[u8]) -> Result<u64, InvalidCursor> {
+    let mut value = 0_u64;
+    for shift in (0..63).step_by(7) {
+        let (byte, after) = rest.split_first().ok_or(InvalidCursor)?;
+        *rest = after;
+        value |= u64::from(byte & 0x7f) << shift;
+        if *byte < 0x80 {
+            return Ok(value);
+        }
+    }
+    Err(InvalidCursor)
+}
+
+/// A floor that the reader has passed means nothing, and is read back as 0.
+pub fn put_floor(bytes: &mut Vec<u8>, floor: Offset, next: Offset) {
+    put(bytes, floor.get().saturating_sub(next.get()));
+}
+
+pub fn take_floor(rest: &mut &[u8], next: Offset) -> Result<Offset, InvalidCursor> {
+    match take(rest)? {
+        0 => Ok(Offset::ZERO),
+        distance => next.checked_add(distance).ok_or(InvalidCursor),
+    }
+}
+
+pub fn number<N: TryFrom<u64>>(rest: &mut &[u8]) -> Result<N, InvalidCursor> {
+    N::try_from(take(rest)?).map_err(|_| InvalidCursor)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use uuid::Uuid;
+
+    use super::*;
+
+    const TOPIC: TopicId = TopicId::new(Uuid::from_u128(1));
+
+    fn position(partition: u32, offset: u64, epoch: i32) -> LogPosition {
+        let partition = PartitionIndex::new(partition);
+        let next_offset = Offset::new(offset).unwrap();
+        LogPosition {
+            topic: TOPIC,
+            partition,
+            next_offset,
+            epoch: LeaderEpoch::new(epoch),
+            tombstone_floor: Offset::ZERO,
+        }
+    }
+
+    /// Any 256 partitions fit into 4,000 characters of base64, with offsets below 2^49 and epochs below 2^21.
+    #[test]
+    fn cursors_fit_into_an_event_id() {
+        let partitions = (1..=75).map(|n| n * 129).chain(9_700..9_881);
+        let positions: Vec<_> = partitions.map(|partition| position(partition, (1 << 49) - 1, (1 << 21) - 1)).collect();
+        assert_eq!(positions.len(), 256);
+        assert!(TopicCursor { is_whole: false, is_in_state: false, positions }.encode(TOPIC).len() <= 3_000);
+    }
+
+    /// A reader of a log that has never been open is before epoch 0. In epoch 1, it would be ahead of its leader.
+    #[test]
+    fn no_cursor_has_an_epoch_before_the_first() {
+        let cursor = |epoch| TopicCursor { is_whole: true, is_in_state: false, positions: vec![position(0, 0, epoch)] };
+        assert_eq!(TopicCursor::decode(&cursor(-1).encode(TOPIC), TOPIC), Ok(cursor(0)));
+    }
+
+    proptest! {
+        /// A cursor comes back as it was, and only for its topic.
+        #[test]
+        fn cursors_come_back(
+            (is_whole, is_in_state) in any::<(bool, bool)>(),
+            at in prop::collection::btree_map(0..10_000_u32, (0..1_u64 << 53, 0..i32::MAX, 0..1_u64 << 53), 0..9),
+        ) {
+            let positions = at.into_iter().map(|(partition, (offset, epoch, floor))| {
+                let tombstone_floor = Offset::new(floor).filter(|_| floor > offset).unwrap_or_default();
+                LogPosition { tombstone_floor, ..position(partition, offset, epoch) }
+            });
+            let cursor = TopicCursor { is_whole, is_in_state, positions: positions.collect() };
+            let bytes = cursor.encode(TOPIC);
+            prop_assert_eq!(TopicCursor::decode(&bytes, TOPIC), Ok(cursor));
+            prop_assert_eq!(TopicCursor::decode(&bytes, TopicId::new(Uuid::nil())), Err(InvalidCursor));
+        }
+
+        /// Any bytes with a right checksum are refused, or have ascending partitions.
+        #[test]
+        fn forged_cursors_are_checked(fields: Vec<u8>) {
+            let forged = seal([vec![KIND, 0], fields].concat(), TOPIC.get().as_bytes());
+            if let Ok(cursor) = TopicCursor::decode(&forged, TOPIC) {
+                prop_assert!(cursor.positions.is_sorted_by(|a, b| a.partition < b.partition));
+            }
+        }
+    }
+}

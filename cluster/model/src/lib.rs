@@ -1,0 +1,16 @@
+//! The data that all parts of a node share: the metadata, accounts and their rules, the state of a queue, and errors.
+//!
+//! Nothing here uses a disk or the network. Each request uses this crate, so `make run` optimises it.
+//!
+//! The modules are layers, and each uses only lower ones. `docs/ARCHITECTURE.md` lists them in their order.
+
+pub mod cursor;
+pub mod error;
+pub mod log_state;
+pub mod marker;
+pub mod metadata;
+pub mod passes;
+pub mod queues;
+pub mod security;
+pub mod share;
+pub mod tasks;

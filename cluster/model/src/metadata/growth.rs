@@ -1,0 +1,70 @@
+//! The numbers of partitions that a topic had before partitions were added.
+//!
+//! The number decides where a record goes. So a request with an `Idempotency-Key` is retried with the number of its
+//! first attempt.
+
+use serde::{Deserialize, Serialize};
+use tidegate_types::Timestamp;
+
+/// How much longer than the window of keys a number is kept, in ms. Nodes learn of a change late, and their clocks
+/// differ.
+const MARGIN_MS: i64 = 60_000;
+
+/// The earlier numbers of partitions, oldest first.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Growth(Vec<EarlierCount>);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+struct EarlierCount {
+    partitions: u32,
+    until: Timestamp,
+}
+
+impl EarlierCount {
+    fn is_recent(self, now: Timestamp, window_ms: i64) -> bool {
+        now.millis().saturating_sub(self.until.millis()) <= window_ms.saturating_add(MARGIN_MS)
+    }
+}
+
+impl Growth {
+    /// Notes that the topic has had `partitions` until `now`. Forgets the numbers whose keys have expired, but never
+    /// the first.
+    pub fn note(&mut self, partitions: u32, now: Timestamp, window_ms: i64) {
+        let first = self.first();
+        self.0.retain(|earlier| Some(earlier.partitions) == first || earlier.is_recent(now, window_ms));
+        self.0.push(EarlierCount { partitions, until: now });
+    }
+
+    /// The first number; `None` if no partitions were added.
+    pub fn first(&self) -> Option<u32> {
+        self.0.first().map(|earlier| earlier.partitions)
+    }
+
+    /// The earlier numbers with which keys were written that partitions may still remember.
+    pub fn recent(&self, now: Timestamp, window_ms: i64) -> impl Iterator<Item = u32> {
+        self.0.iter().filter(move |earlier| earlier.is_recent(now, window_ms)).map(|earlier| earlier.partitions)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_are_kept_for_the_window_of_keys() {
+        let window = 4 * MARGIN_MS;
+        let minute = |n| Timestamp::from_millis(n * MARGIN_MS);
+        let mut growth = Growth::default();
+        growth.note(2, minute(0), window);
+        growth.note(3, minute(1), window);
+        assert_eq!(Vec::from_iter(growth.recent(minute(5), window)), [2, 3]);
+        assert_eq!(Vec::from_iter(growth.recent(minute(6), window)), [3]);
+
+        growth.note(5, minute(7), window);
+        assert_eq!(
+            serde_json::to_string(&growth).unwrap(),
+            r#"[{"partitions":2,"until":0},{"partitions":5,"until":420000}]"#
+        );
+    }
+}

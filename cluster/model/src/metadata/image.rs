@@ -1,0 +1,305 @@
+//! The metadata that brokers read: an immutable image, which each change replaces.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tidegate_types::cluster_config::ControllerConfig;
+use tidegate_types::group_config::{GroupConfig, ShareConfig};
+use tidegate_types::{
+    ClusterId, Encoding, GroupId, LeaderEpoch, NodeId, PartitionIndex, Timestamp, TopicConfig, TopicId, TopicName,
+    cluster_config,
+};
+
+use super::evidence::Evidence;
+pub use super::growth::Growth;
+use super::history::{RetiredNames, TopicHistory};
+pub use super::node::{KafkaAddress, Node, NodeProcess, NodeState, Roles};
+pub use super::producers::{BoundEpochs, Producer, Producers};
+pub use super::producers::{owner_and_name, stored_name};
+use super::queue::{QUEUES_MAX, QueueDefinition};
+pub use super::secret::ClusterSecret;
+use crate::security::principal::Principal;
+use crate::security::{Accounts, AuditOutbox};
+use crate::share::share;
+
+/// An image, and its position in the metadata log (`Metadata-Version` in HTTP).
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct VersionedImage {
+    /// The index of the last entry that was applied.
+    pub version: u64,
+    /// The image.
+    pub image: Arc<MetadataImage>,
+}
+
+/// All metadata of the cluster.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct MetadataImage {
+    /// The id of the cluster. `None` only until the first start has finished.
+    pub cluster_id: Option<ClusterId>,
+    /// The secret of the cluster. `None` only until the first start has finished.
+    pub secret: Option<ClusterSecret>,
+    /// The [cluster version](super::version). 0 only until the first start has finished.
+    pub cluster_version: u8,
+    /// The configs of the cluster, by the names of [`cluster_config`]. `None` until the first start has stored them.
+    pub config: Option<BTreeMap<String, String>>,
+    /// The defaults that the cluster's configs set for topics, by the names of topic configs.
+    pub topic_defaults: BTreeMap<String, String>,
+    /// The configs that are set on groups, by the name of the group.
+    pub group_configs: Arc<BTreeMap<String, BTreeMap<String, String>>>,
+    /// The configs of the controller and of replication.
+    pub controller_config: ControllerConfig,
+    /// The reassignments in progress and the latest that have ended, by id.
+    pub reassignments: BTreeMap<u64, Reassignment>,
+    /// The latest topics that were deleted, the oldest first. A node that was down removes their directories.
+    pub deleted_topics: VecDeque<TopicId>,
+    /// The leader epochs that the names of deleted topics have used.
+    pub retired_names: Arc<RetiredNames>,
+    /// Nodes by id.
+    pub nodes: BTreeMap<NodeId, Node>,
+    /// Topics by name.
+    pub topics: BTreeMap<TopicName, Arc<Topic>>,
+    /// The names of the topics by their [`Topic::public_id`].
+    pub public_ids: Arc<BTreeMap<TopicId, TopicName>>,
+    /// Assigned producer ids, and the names that are bound to them.
+    pub producers: Producers,
+    /// The changes of the accounts that the audit topic does not have yet.
+    pub audit_outbox: AuditOutbox,
+    /// Users, tokens, ACLs and quotas.
+    pub accounts: Arc<Accounts>,
+    /// Queues by name.
+    pub queues: Arc<BTreeMap<GroupId, Arc<QueueDefinition>>>,
+}
+
+impl MetadataImage {
+    /// An in-sync replica in a rack: the leader if it is there, else the first follower.
+    pub fn replica_in(&self, partition: &PartitionState, rack: &str) -> Option<NodeId> {
+        let is_in_rack = |node: &&NodeId| self.nodes.get(node).is_some_and(|node| node.rack.as_deref() == Some(rack));
+        partition.leader.iter().chain(&partition.in_sync).find(is_in_rack).copied()
+    }
+
+    /// The number of partitions of a topic that is created without one.
+    pub fn default_partitions(&self) -> u32 {
+        self.config.as_ref().map_or(1, cluster_config::partitions)
+    }
+
+    /// The time until a group without members is deleted.
+    pub fn offsets_retention(&self) -> Duration {
+        cluster_config::offsets_retention(self.config.as_ref())
+    }
+
+    /// The longest timeout of a transaction.
+    pub fn transaction_timeout_max(&self) -> Duration {
+        cluster_config::transaction_timeout_max(self.config.as_ref())
+    }
+
+    /// Whether a Kafka client creates a topic by asking for its metadata.
+    pub fn auto_creates_topics(&self) -> bool {
+        cluster_config::auto_creates_topics(self.config.as_ref())
+    }
+
+    /// The configs of a group, which need not exist.
+    pub fn group_config(&self, group: &GroupId) -> GroupConfig {
+        GroupConfig::of(self.group_configs.get(group.as_str()), self.config.as_ref())
+    }
+
+    /// The configs of a share group, which need not exist.
+    pub fn share_config(&self, group: &GroupId) -> ShareConfig {
+        ShareConfig::of(self.group_configs.get(group.as_str()), self.config.as_ref())
+    }
+
+    /// The number of queues that an owner has, and the number that it may have now.
+    pub fn queue_usage(&self, owner: Option<&Principal>) -> (usize, usize) {
+        let held = self.queues.values().filter(|queue| queue.owner.as_ref() == owner).count();
+        let free = QUEUES_MAX.saturating_sub(self.queues.len());
+        (held, if owner.is_some() { share(held, free) } else { held + free })
+    }
+
+    /// The limit for copying in a reassignment, in bytes per second and receiving node.
+    pub fn throttle_of(&self, reassignment: u64) -> Option<u64> {
+        let own = self.reassignments.get(&reassignment)?.throttle;
+        own.or_else(|| cluster_config::reassignment_throttle(self.config.as_ref()))
+    }
+
+    /// Finds a topic by its name.
+    pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
+        self.topics.get(name)
+    }
+
+    /// Finds a topic by its [`Topic::public_id`].
+    pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
+        self.topics.get(self.public_ids.get(&id)?)
+    }
+
+    /// The `value.encoding` of a topic; the default if the topic does not exist.
+    pub fn value_encoding(&self, topic: &TopicName) -> Encoding {
+        self.topics.get(topic).map(|topic| topic.config.value_encoding).unwrap_or_default()
+    }
+
+    /// Whether it shares all topics with `other`, so that none was changed in between.
+    pub fn has_topics_of(&self, other: &Self) -> bool {
+        self.topics.values().map(Arc::as_ptr).eq(other.topics.values().map(Arc::as_ptr))
+    }
+
+    /// All partitions with their topics.
+    pub fn partitions(&self) -> impl Iterator<Item = (&Topic, PartitionIndex, &PartitionState)> {
+        self.topics
+            .values()
+            .flat_map(|topic| (0..).zip(&topic.partitions).map(|(n, state)| (&**topic, PartitionIndex::new(n), state)))
+    }
+
+    /// The nodes that store partitions.
+    pub fn brokers(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.values().filter(|node| node.roles().broker)
+    }
+
+    /// The replication factor of a topic that is created without one: the smaller of 3 and the number of brokers.
+    pub fn default_replication_factor(&self) -> u16 {
+        u16::try_from(self.brokers().count()).unwrap_or(u16::MAX).clamp(1, 3)
+    }
+
+    /// The partitions whose replicas are in fewer racks than they could be. A broker without a rack is a rack of its
+    /// own.
+    pub fn partitions_lacking_racks(&self) -> impl Iterator<Item = (&Topic, PartitionIndex)> {
+        let rack_of = |node: &NodeId| self.nodes.get(node).and_then(|node| node.rack.as_deref()).ok_or(*node);
+        let racks: BTreeSet<_> =
+            self.brokers().filter(|node| !node.is_drained).map(|node| rack_of(&node.node_id)).collect();
+        let lacks_racks = move |replicas: &[NodeId]| {
+            replicas.iter().map(rack_of).collect::<BTreeSet<_>>().len() < replicas.len().min(racks.len())
+        };
+        self.partitions()
+            .filter(move |(.., state)| lacks_racks(&state.replicas))
+            .map(|(topic, index, _)| (topic, index))
+    }
+
+    /// The highest cluster version that the programs of all nodes support.
+    pub fn highest_common_version(&self) -> u8 {
+        self.nodes.values().map(|node| node.versions().max).min().unwrap_or(0).max(self.cluster_version)
+    }
+
+    /// The [`Node::since`] of a node that is online; `None` for all other nodes.
+    pub fn online_since(&self, node_id: NodeId) -> Option<u64> {
+        self.nodes.get(&node_id).filter(|node| node.state == NodeState::Online).map(|node| node.since)
+    }
+}
+
+/// A request to move partitions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reassignment {
+    /// The number of its partitions.
+    pub partition_count: usize,
+    /// The limit for copying, in bytes per second and receiving node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub throttle: Option<u64>,
+    /// Whether it was cancelled before all its partitions were moved.
+    #[serde(default)]
+    pub is_cancelled: bool,
+}
+
+/// The move of one partition to other replicas.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartitionMove {
+    /// The id of the [`Reassignment`].
+    pub reassignment: u64,
+    /// The replicas before the move.
+    pub origin: Vec<NodeId>,
+    /// The replicas after the move.
+    pub target: Vec<NodeId>,
+}
+
+/// A topic.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Topic {
+    /// The id of its logs, which no other topic ever gets, not even a restored one.
+    pub id: TopicId,
+    /// The name.
+    pub name: TopicName,
+    /// The partitions, by index.
+    pub partitions: Vec<PartitionState>,
+    /// The number of replicas that each partition should have.
+    pub replication_factor: u16,
+    /// The configs that are set on the topic itself, as text.
+    pub overrides: BTreeMap<String, String>,
+    /// All configs, typed: the topic's own values, else those of the cluster, else the defaults.
+    pub config: TopicConfig,
+    /// The time of its creation.
+    pub created_at: Timestamp,
+    /// Its earlier numbers of partitions.
+    pub growth: Growth,
+    /// What its logs do not show of their past.
+    pub history: Arc<TopicHistory>,
+    /// The user that has created it; `None` without accounts.
+    pub owner: Option<Principal>,
+}
+
+impl Topic {
+    /// The id that clients see. A restore keeps it.
+    pub fn public_id(&self) -> TopicId {
+        self.history.kept_id.unwrap_or(self.id)
+    }
+
+    /// The number of partitions.
+    pub fn partition_count(&self) -> u32 {
+        u32::try_from(self.partitions.len()).unwrap_or(u32::MAX)
+    }
+
+    /// The state of one partition; `None` if there is no such partition.
+    pub fn partition(&self, partition: PartitionIndex) -> Option<&PartitionState> {
+        self.partitions.get(usize::try_from(partition.get()).ok()?)
+    }
+
+    /// The names of all partitions, in their order.
+    pub fn partition_names(&self) -> impl Iterator<Item = tidegate_types::TopicPartition> {
+        (0..self.partition_count()).map(|index| tidegate_types::TopicPartition {
+            topic: self.name.clone(),
+            partition: PartitionIndex::new(index),
+        })
+    }
+}
+
+/// The replicas of a partition, and its leader.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PartitionState {
+    /// The nodes with a copy of the partition, the preferred leader first.
+    pub replicas: Vec<NodeId>,
+    /// The replicas that have all acknowledged records.
+    pub in_sync: Vec<NodeId>,
+    /// The node that accepts writes; `None` if the partition is offline.
+    pub leader: Option<NodeId>,
+    /// The leader epoch. It rises with each election of a leader.
+    pub leader_epoch: LeaderEpoch,
+    /// The partition epoch. It rises with each change that the controller makes.
+    pub partition_epoch: u32,
+    /// The eligible leader replicas (KIP-966): the high watermark has not moved since they left the in-sync replicas.
+    /// So they had all acknowledged records too.
+    pub eligible: Vec<NodeId>,
+    /// The move in progress. Until it ends, `replicas` has the old and the new replicas.
+    pub moving: Option<Box<PartitionMove>>,
+    /// What is known about the logs of the replicas.
+    pub evidence: Evidence,
+}
+
+impl PartitionState {
+    /// The replicas without those that a move is adding.
+    pub fn settled_replicas(&self) -> &[NodeId] {
+        self.moving.as_ref().map_or(&self.replicas, |moving| &moving.origin)
+    }
+
+    /// The replicas that the partition has when its move, if any, is complete.
+    pub fn target_replicas(&self) -> &[NodeId] {
+        self.moving.as_ref().map_or(&self.replicas, |moving| &moving.target)
+    }
+
+    /// The number of in-sync replicas that an acknowledgement needs: `min.insync.replicas` or the majority, and at most
+    /// all replicas.
+    pub fn in_sync_min(&self, config: &TopicConfig) -> usize {
+        let replicas = self.settled_replicas().len();
+        config.in_sync_min.unwrap_or(replicas / 2 + 1).min(replicas)
+    }
+
+    /// Whether fewer replicas are in sync than the partition should have.
+    pub fn is_under_replicated(&self) -> bool {
+        self.in_sync.len() < self.settled_replicas().len()
+    }
+}

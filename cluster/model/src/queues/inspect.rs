@@ -1,0 +1,171 @@
+//! What an operator sees of the open records. Nothing changes by it.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
+use std::num::NonZeroU64;
+use std::ops::Range;
+
+use rangemap::RangeSet;
+use serde::{Deserialize, Serialize};
+use tidegate_types::{Offset, Timestamp};
+
+use super::state::State;
+use super::terms::{Address, LaneId, Mark, SourceIndex, Stage};
+
+/// With more open records, [`State::unfinished`] does not look at each.
+pub const SORTED_RECORDS_MAX: usize = 4 << 20;
+
+/// Where an open record is. [`Counts`](super::Counts) has the meanings.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[expect(missing_docs, reason = "the fields of Counts have them")]
+pub enum RecordState {
+    Ready,
+    Waiting,
+    Timed,
+    Leased,
+    Dying,
+}
+
+/// What a queue knows of an open record.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OpenRecord {
+    /// Its address.
+    pub address: Address,
+    /// Its state.
+    pub state: RecordState,
+    /// How often it has failed.
+    pub failures: u32,
+    /// What a worker has said last.
+    pub error: Option<Box<str>>,
+    /// The worker that has it.
+    pub holder: Option<Box<str>>,
+    /// The end of its delay or backoff.
+    pub due: Option<Timestamp>,
+}
+
+impl OpenRecord {
+    fn untried(address: Address, state: RecordState, due: Option<Timestamp>) -> Self {
+        Self { address, state, failures: 0, error: None, holder: None, due }
+    }
+}
+
+impl State {
+    /// The first records in a state. Ready and timed ones are in the order of their delivery.
+    pub fn records_in(&self, state: RecordState, most: usize) -> Vec<OpenRecord> {
+        let tried = |address: &Address| self.open_record(*address, false);
+        match state {
+            RecordState::Ready => {
+                let ready = |lane| self.records_of(lane).take_while(|record| record.state == state);
+                self.lanes.in_turn().flat_map(ready).take(most).collect()
+            }
+            RecordState::Waiting => {
+                let lanes = self.lanes.lengths().filter(|(lane, _)| lane.is_key());
+                lanes.flat_map(|(lane, _)| self.records_of(lane)).filter(|it| it.state == state).take(most).collect()
+            }
+            RecordState::Timed => {
+                let delayed = smallest(self.timers.iter(), most).into_iter();
+                let delayed = delayed.map(|timer| OpenRecord::untried(timer.address(), state, Some(timer.due)));
+                let mut timed = Vec::from_iter(delayed.chain(self.by_due_time.values().take(most).map(tried)));
+                timed.sort_by_key(|record| record.due);
+                timed.truncate(most);
+                timed
+            }
+            RecordState::Leased => self.by_lease.values().take(most).map(tried).collect(),
+            RecordState::Dying => self.dying.values().take(most).map(tried).collect(),
+        }
+    }
+
+    /// The records of the key with this hash, in their order. Those that are still delayed are left out.
+    pub fn records_of_key(&self, key: NonZeroU64) -> impl Iterator<Item = OpenRecord> {
+        self.records_of(LaneId::Key(key))
+    }
+
+    /// The first record of each of the keys with the most records, and the number of these records.
+    pub fn longest_keys(&self, most: usize) -> Vec<(OpenRecord, usize)> {
+        let keys = self.lanes.lengths().filter(|(lane, _)| lane.is_key());
+        let longest = smallest(keys.map(|(lane, length)| (Reverse(length), lane)), most).into_iter();
+        longest.filter_map(|(Reverse(length), lane)| Some((self.records_of(lane).next()?, length))).collect()
+    }
+
+    /// The next ready record of each priority.
+    pub fn next_ready(&self) -> Vec<Address> {
+        let firsts = self.lanes.first_of_each_priority().filter_map(|lane| self.records_of(lane).next());
+        firsts.map(|record| record.address).collect()
+    }
+
+    /// The offsets of a source that have a mark, and whether they are unread.
+    pub fn marks(&self, source: SourceIndex) -> impl Iterator<Item = (Range<Offset>, bool)> {
+        let marks = self.sources.get(source.place()).into_iter().flat_map(|source| source.marks.iter());
+        marks.map(|(offsets, mark)| (offsets.clone(), *mark == Mark::Unread))
+    }
+
+    /// The offsets of each source below its [`State::known_end`] that are open, unread, or dead letters without a
+    /// choice. Each source has up to `most` ranges. If it needs more, the narrowest gaps between them are included.
+    pub fn unfinished(&self, most: usize) -> BTreeMap<SourceIndex, Vec<Range<Offset>>> {
+        let mut all = BTreeMap::<_, RangeSet<_>>::new();
+        for ((source, _), known) in self.sources().zip(&self.sources) {
+            let below = Offset::ZERO..self.known_end(source);
+            let unread = self.marks(source).filter(|(offsets, is_unread)| *is_unread && offsets.end <= below.end);
+            all.entry(source).or_default().extend(unread.map(|(offsets, _)| offsets).chain(known.marks.gaps(&below)));
+        }
+
+        if self.counts().open() > SORTED_RECORDS_MAX {
+            let rest = self.lowest_needed().into_iter().map(|(source, from)| (source, from..self.known_end(source)));
+            rest.filter(|(_, rest)| !rest.is_empty()).for_each(|(of, rest)| all.entry(of).or_default().insert(rest));
+        } else {
+            let waiting = self.lanes.backlogs().flat_map(|(_, backlog)| backlog.iter()).map(|record| record.address);
+            let delayed = self.timers.iter().map(|timer| timer.address());
+            let mut open = Vec::from_iter(waiting.chain(delayed).chain(self.tried.keys().copied()));
+            open.sort_unstable();
+            for run in open.chunk_by(|one, next| one.source == next.source && one.offset.next() == next.offset) {
+                all.entry(run[0].source).or_default().insert(run[0].offset..run[run.len() - 1].offset.next());
+            }
+        }
+        all.into_iter().map(|(source, ranges)| (source, coarsened(&Vec::from_iter(ranges), most))).collect()
+    }
+
+    fn records_of(&self, lane: LaneId) -> impl Iterator<Item = OpenRecord> {
+        let held = self.lanes.held(lane, 0).map(|held| held.address);
+        let all = held.chain(self.lanes.backlog(lane).map(|record| record.address));
+        all.enumerate().map(move |(place, address)| self.open_record(address, lane.is_key() && place > 0))
+    }
+
+    fn open_record(&self, address: Address, is_behind: bool) -> OpenRecord {
+        let idle = if is_behind { RecordState::Waiting } else { RecordState::Ready };
+        let Some(tried) = self.tried.get(&address) else { return OpenRecord::untried(address, idle, None) };
+
+        let (state, due) = match tried.stage {
+            Stage::Ready => (idle, None),
+            Stage::Leased { .. } => (RecordState::Leased, None),
+            Stage::Timed { due } => (RecordState::Timed, Some(due)),
+            Stage::Dying { .. } => (RecordState::Dying, None),
+        };
+        let lease = tried.lease.filter(|_| state == RecordState::Leased).and_then(|number| self.leases.get(&number));
+        let holder = lease.map(|lease| lease.holder.clone());
+        OpenRecord { address, state, failures: tried.failures, error: tried.error.clone(), holder, due }
+    }
+}
+
+/// The smallest items, ascending.
+fn smallest<T: Ord>(items: impl Iterator<Item = T>, most: usize) -> Vec<T> {
+    let mut kept = BinaryHeap::new();
+    for item in items {
+        if kept.len() < most {
+            kept.push(item);
+        } else if let Some(mut largest) = kept.peek_mut().filter(|largest| item < **largest) {
+            *largest = item;
+        }
+    }
+    kept.into_sorted_vec()
+}
+
+/// Joins ascending ranges over their narrowest gaps, until `most` are left.
+fn coarsened(ranges: &[Range<Offset>], most: usize) -> Vec<Range<Offset>> {
+    let gaps = ranges.windows(2).map(|pair| (Reverse(pair[1].start.since(pair[0].end)), pair[1].start));
+    let mut starts = Vec::from_iter(smallest(gaps, most.saturating_sub(1)).into_iter().map(|(_, start)| start));
+    starts.sort_unstable();
+
+    let runs = ranges.chunk_by(|_, next| starts.binary_search(&next.start).is_err());
+    runs.map(|run| run[0].start..run[run.len() - 1].end).collect()
+}

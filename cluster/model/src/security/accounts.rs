@@ -1,0 +1,508 @@
+//! Users, tokens, ACLs and quotas: a part of the metadata. A change depends only on the state and on its own fields.
+//!
+//! The maps are persistent, so a change of one entry does not copy the others.
+
+use std::collections::BTreeSet;
+use std::ops::Bound::{Excluded, Included, Unbounded};
+
+use rpds::{RedBlackTreeMapSync as Map, RedBlackTreeSetSync as Set};
+use serde::{Deserialize, Serialize};
+use tidegate_types::Timestamp;
+
+use super::acl::{Acl, Permission};
+use super::acl_index::{AclIndex, key_of};
+use super::entry::{AccountEntry, AccountRecord, IMPORT, ImportPart, ImportProgress, User};
+use super::password::{Password, Salt};
+use super::principal::Principal;
+use super::quota::Rate;
+use super::revision::Revision;
+use super::token::{Token, TokenId, TokenKind};
+
+// All nodes must refuse the same changes, so other limits need another cluster version.
+const USERS_MAX: usize = 100_000;
+const QUOTAS_MAX: usize = 100_000;
+const ACLS_MAX: usize = 1_000_000;
+/// The ACLs of one principal for one name. A check reads them all.
+const ACLS_PER_NAME_MAX: usize = 1_000;
+/// The [weight](Token::weight) of one principal's tokens, and of all. Only administrators make keys, so the limits do
+/// not apply to keys.
+const PRINCIPAL_TOKEN_BYTES_MAX: usize = 64 << 20;
+const TOKEN_BYTES_MAX: usize = 512 << 20;
+/// The length of a chain of tokens that have minted each other.
+const GENERATIONS_MAX: usize = 8;
+/// The unused and the reusable tickets of a token that may not mint.
+const TICKETS_MAX: usize = 16;
+/// The expired tokens that the creation of one token removes.
+const REMOVALS_MAX: usize = 100;
+
+/// A change of the accounts. It is an entry of the metadata log, so its fields and variants are never renamed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AccountChange {
+    /// Creates or changes a user. A new password revokes the tokens that the old one has minted.
+    PutUser {
+        /// The user.
+        principal: Principal,
+        /// Its groups; `None` keeps them.
+        groups: Option<Vec<Principal>>,
+        /// Its password; `None` keeps it.
+        password: Option<Password>,
+        /// The time of the change.
+        now: Timestamp,
+    },
+    /// Deletes a user with its tokens, ACLs and quota.
+    DeleteUser(Principal),
+    /// Adds a key, and its user if that is missing.
+    CreateAdmin {
+        /// The key.
+        key: Token,
+        /// Whether the change is refused if the user exists.
+        is_first: bool,
+    },
+    /// Adds a token, and removes some that expired before its creation.
+    CreateToken(Token),
+    /// Removes a token and all that it has minted. For a ticket, this is its use.
+    RevokeToken(TokenId),
+    /// Removes ACLs, then adds others.
+    AlterAcls {
+        /// The ACLs to add.
+        add: Vec<Acl>,
+        /// The ACLs to remove.
+        remove: Vec<Acl>,
+    },
+    /// Sets the quota of a principal. An empty rate removes it.
+    SetQuota(Principal, Rate),
+    /// Adds entries of a backup.
+    Import(ImportPart),
+}
+
+/// Why a change of the accounts was refused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[serde(rename_all = "snake_case")]
+pub enum AccountRejection {
+    /// There is no such user.
+    #[error("there is no such user")]
+    UserNotFound,
+    /// There is no such token.
+    #[error("there is no such token")]
+    TokenNotFound,
+    /// The user exists already.
+    #[error("the user exists already")]
+    UserExists,
+    /// Another token has the same id.
+    #[error("another token has the same id")]
+    TokenExists,
+    /// The token or the password that mints a token is not valid any more.
+    #[error("the credential was revoked")]
+    OriginRevoked,
+    /// The cluster has taken the accounts of another backup.
+    #[error("the cluster has restored accounts before; another backup could bring back keys that were revoked since")]
+    ImportedBefore,
+    /// Earlier entries of the backup are missing.
+    #[error("earlier entries of the backup are missing; begin with the first one")]
+    ImportHasGap,
+    /// The chain of tokens is too long.
+    #[error("at most {GENERATIONS_MAX} tokens can mint each other in a row")]
+    TooManyGenerations,
+    /// The tokens take too much memory.
+    #[error("there are too many tokens or tickets; revoke some, or wait until they have expired")]
+    TooManyTokens,
+    /// The maximum number of users, ACLs or quotas is reached.
+    #[error(
+        "a cluster has at most {USERS_MAX} users, {QUOTAS_MAX} quotas and {ACLS_MAX} ACLs, {ACLS_PER_NAME_MAX} for one principal and name"
+    )]
+    TooMany,
+}
+
+/// The key of a record in the store: a letter for its kind, and its name.
+fn key(kind: u8, name: impl AsRef<[u8]>) -> Vec<u8> {
+    [&[kind], name.as_ref()].concat()
+}
+
+/// All accounts of a cluster.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Accounts {
+    users: Map<Principal, User>,
+    tokens: Map<TokenId, Token>,
+    acls: AclIndex,
+    quotas: Map<Principal, Rate>,
+    import: Option<ImportProgress>,
+    tokens_by_principal: Set<(Principal, TokenId)>,
+    tokens_by_parent: Set<(TokenId, TokenId)>,
+    tokens_by_removal: Set<(Timestamp, TokenId)>,
+    weights: Map<Principal, usize>,
+    weight: usize,
+    pub revision: Revision,
+}
+
+impl Accounts {
+    /// Finds a user.
+    pub fn user(&self, principal: &Principal) -> Option<&User> {
+        self.users.get(principal)
+    }
+
+    /// The users after `after`, by name.
+    pub fn users(&self, after: Option<Principal>) -> impl Iterator<Item = &User> {
+        self.users.range((after.map_or(Unbounded, Excluded), Unbounded)).map(|(_, user)| user)
+    }
+
+    /// Finds a token.
+    pub fn token(&self, id: TokenId) -> Option<&Token> {
+        self.tokens.get(&id)
+    }
+
+    /// The tokens after `after`, by id; with a principal, only its own.
+    pub fn tokens(
+        &self,
+        principal: Option<&Principal>,
+        after: Option<TokenId>,
+    ) -> Box<dyn Iterator<Item = &Token> + '_> {
+        let start = after.map_or(Included(TokenId(0)), Excluded);
+        let Some(principal) = principal else {
+            return Box::new(self.tokens.range((start, Unbounded)).map(|(_, token)| token));
+        };
+        let range = (start.map(|id| (principal.clone(), id)), Included((principal.clone(), TokenId(u64::MAX))));
+        Box::new(self.tokens_by_principal.range(range).filter_map(|(_, id)| self.token(*id)))
+    }
+
+    /// A token, its parent, and so on.
+    pub fn lineage(&self, id: Option<TokenId>) -> impl Iterator<Item = &Token> {
+        std::iter::successors(id.and_then(|id| self.token(id)), |token| self.token(token.parent?))
+    }
+
+    /// The ACLs.
+    pub fn acls(&self) -> &AclIndex {
+        &self.acls
+    }
+
+    /// A copy with nothing but the ACLs, which it shares. An idle connection can keep it without keeping removed tokens
+    /// in memory.
+    pub fn only_acls(&self) -> Self {
+        Self { acls: self.acls.clone(), ..Self::default() }
+    }
+
+    /// The quotas, by principal.
+    pub fn quotas(&self) -> impl Iterator<Item = (&Principal, &Rate)> {
+        self.quotas.iter()
+    }
+
+    /// The quota that is set for this principal itself.
+    pub fn quota(&self, principal: &Principal) -> Option<Rate> {
+        self.quotas.get(principal).copied()
+    }
+
+    /// The token with this hash. The time of the comparison says nothing about a secret.
+    pub fn token_with(&self, hash: &[u8; 32]) -> Option<&Token> {
+        self.token(TokenId::of(hash)).filter(|token| token.hash == *hash)
+    }
+
+    /// Whether the token, and the password with this salt, still exist.
+    pub fn has_origin(&self, principal: &Principal, token: Option<TokenId>, password: Option<Salt>) -> bool {
+        let salt = || Some(self.user(principal)?.password.as_ref()?.salt);
+        token.is_none_or(|id| self.token(id).is_some()) && (password.is_none() || password == salt())
+    }
+
+    /// Returns the state after a change, and the keys of the records that have changed.
+    ///
+    /// # Errors
+    /// Why the change is refused.
+    pub fn apply(&self, change: &AccountChange) -> Result<(Self, BTreeSet<Vec<u8>>), AccountRejection> {
+        let mut next = Changing { accounts: self.clone(), keys: BTreeSet::new() };
+        match change {
+            AccountChange::PutUser { principal, groups, password, now } => {
+                next.put_user(principal, groups.clone(), password.clone(), *now)
+            }
+            AccountChange::DeleteUser(principal) => next.delete_user(principal)?,
+            AccountChange::CreateAdmin { is_first: true, key } if self.user(&key.principal).is_some() => {
+                return Err(AccountRejection::UserExists);
+            }
+            AccountChange::CreateAdmin { key, .. } => {
+                next.put_user(&key.principal, None, None, key.created_at);
+                next.create_token(key)?;
+            }
+            AccountChange::CreateToken(token) => next.create_token(token)?,
+            AccountChange::RevokeToken(id) => {
+                next.revoke(vec![self.token(*id).ok_or(AccountRejection::TokenNotFound)?.id()])
+            }
+            AccountChange::AlterAcls { add, remove } => {
+                remove.iter().for_each(|acl| next.set_acl(acl, false));
+                add.iter().for_each(|acl| next.set_acl(acl, true));
+                if add.iter().any(|acl| next.accounts.acls.at(&key_of(acl)).len() > ACLS_PER_NAME_MAX) {
+                    return Err(AccountRejection::TooMany);
+                }
+            }
+            AccountChange::SetQuota(principal, rate) => next.set_quota(principal, *rate),
+            AccountChange::Import(part) => next.import(part)?,
+        }
+        let Changing { mut accounts, keys } = next;
+        let is_ticket =
+            |id: &TokenId| self.token(*id).is_some_and(|token| matches!(token.kind, TokenKind::Ticket { .. }));
+        if !matches!(change, AccountChange::CreateToken(_))
+            && !matches!(change, AccountChange::RevokeToken(id) if is_ticket(id))
+        {
+            accounts.revision = Revision::default();
+        }
+        if accounts.users.size() > USERS_MAX || accounts.quotas.size() > QUOTAS_MAX || accounts.acls.count() > ACLS_MAX
+        {
+            return Err(AccountRejection::TooMany);
+        }
+        Ok((accounts, keys))
+    }
+
+    /// The keys of all records, in a fixed order.
+    pub fn keys(&self) -> impl Iterator<Item = Vec<u8>> {
+        let users = self.users.keys().map(|user| key(b'u', user.name()));
+        let tokens = self.tokens.keys().map(|id| key(b't', id.to_string()));
+        let quotas = self.quotas.keys().map(|user| key(b'q', user.name()));
+        users
+            .chain(tokens)
+            .chain(self.acls.entries().map(|(name, _)| key(b'a', name)))
+            .chain(quotas)
+            .chain(self.import.map(|_| key(IMPORT, "")))
+    }
+
+    /// The record with this key, if there is one.
+    pub fn record(&self, key: &[u8]) -> Option<AccountRecord> {
+        let (kind, name) = key.split_first()?;
+        let text = std::str::from_utf8(name).ok()?;
+        match kind {
+            b'u' => self.user(&Principal::parse(text)?).cloned().map(AccountRecord::User),
+            b't' => self.token(TokenId::parse(text)?).cloned().map(AccountRecord::Token),
+            b'a' => Some(self.acls.at(name).to_vec()).filter(|acls| !acls.is_empty()).map(AccountRecord::Acls),
+            b'q' => Principal::parse(text)
+                .and_then(|principal| Some(AccountRecord::Quota(principal.clone(), self.quota(&principal)?))),
+            &IMPORT => self.import.map(AccountRecord::Import),
+            _ => None,
+        }
+    }
+
+    /// Adds a record that was stored.
+    pub fn restore(&mut self, record: AccountRecord) {
+        match record {
+            AccountRecord::User(user) => self.users.insert_mut(user.principal.clone(), user),
+            AccountRecord::Token(token) => self.insert_token(token),
+            AccountRecord::Acls(acls) => self.acls.replace(acls.first().map(key_of).unwrap_or_default(), acls),
+            AccountRecord::Quota(principal, rate) => self.quotas.insert_mut(principal, rate),
+            AccountRecord::Import(progress) => self.import = Some(progress),
+        }
+    }
+
+    /// The bytes of the tokens of each principal that has any.
+    pub fn token_bytes(&self) -> impl Iterator<Item = (&Principal, usize)> {
+        self.weights.iter().map(|(principal, bytes)| (principal, *bytes))
+    }
+
+    /// The bytes of tokens from which a principal can mint no more.
+    pub fn token_bytes_max(&self, principal: &Principal) -> usize {
+        PRINCIPAL_TOKEN_BYTES_MAX.min(self.weight_of(principal) + TOKEN_BYTES_MAX.saturating_sub(self.weight))
+    }
+
+    fn weight_of(&self, principal: &Principal) -> usize {
+        self.weights.get(principal).copied().unwrap_or(0)
+    }
+
+    pub fn children(&self, id: TokenId) -> impl Iterator<Item = TokenId> {
+        self.tokens_by_parent.range((id, TokenId(0))..=(id, TokenId(u64::MAX))).map(|(_, child)| *child)
+    }
+
+    fn insert_token(&mut self, token: Token) {
+        let id = token.id();
+        self.tokens_by_principal.insert_mut((token.principal.clone(), id));
+        token.parent.into_iter().for_each(|parent| self.tokens_by_parent.insert_mut((parent, id)));
+        token.removed_at().into_iter().for_each(|time| self.tokens_by_removal.insert_mut((time, id)));
+        self.weights.insert_mut(token.principal.clone(), self.weight_of(&token.principal) + token.weight());
+        self.weight += token.weight();
+        self.tokens.insert_mut(id, token);
+    }
+
+    fn remove_token(&mut self, id: TokenId) {
+        let Some(token) = self.token(id).cloned() else { return };
+        self.tokens.remove_mut(&id);
+        self.tokens_by_principal.remove_mut(&(token.principal.clone(), id));
+        token.parent.into_iter().for_each(|parent| _ = self.tokens_by_parent.remove_mut(&(parent, id)));
+        token.removed_at().into_iter().for_each(|time| _ = self.tokens_by_removal.remove_mut(&(time, id)));
+        self.weight -= token.weight();
+        match self.weight_of(&token.principal) - token.weight() {
+            0 => _ = self.weights.remove_mut(&token.principal),
+            rest => self.weights.insert_mut(token.principal, rest),
+        }
+    }
+}
+
+/// A copy of the accounts that is being changed, and the keys of its changed records.
+struct Changing {
+    accounts: Accounts,
+    keys: BTreeSet<Vec<u8>>,
+}
+
+impl Changing {
+    fn put_user(
+        &mut self,
+        principal: &Principal,
+        groups: Option<Vec<Principal>>,
+        password: Option<Password>,
+        now: Timestamp,
+    ) {
+        if password.is_some() {
+            self.revoke(
+                self.accounts
+                    .tokens(Some(principal), None)
+                    .filter(|token| token.password.is_some())
+                    .map(Token::id)
+                    .collect(),
+            );
+        }
+        let new = || User { principal: principal.clone(), groups: Vec::new(), password: None, created_at: now };
+        let old = self.accounts.user(principal).cloned().unwrap_or_else(new);
+        let user = User { groups: groups.unwrap_or(old.groups), password: password.or(old.password), ..old };
+        self.accounts.users.insert_mut(principal.clone(), user);
+        self.keys.insert(key(b'u', principal.name()));
+    }
+
+    fn delete_user(&mut self, principal: &Principal) -> Result<(), AccountRejection> {
+        if !self.accounts.users.remove_mut(principal) {
+            return Err(AccountRejection::UserNotFound);
+        }
+        self.keys.insert(key(b'u', principal.name()));
+        self.revoke(self.accounts.tokens(Some(principal), None).map(Token::id).collect());
+        let acls = self.accounts.acls.clone();
+        acls.list(Some(principal), None).for_each(|acl| self.set_acl(acl, false));
+        self.set_quota(principal, Rate::default());
+        Ok(())
+    }
+
+    fn create_token(&mut self, token: &Token) -> Result<(), AccountRejection> {
+        let expired = self.accounts.tokens_by_removal.iter().take_while(|(time, _)| *time <= token.created_at);
+        self.revoke(expired.take(REMOVALS_MAX).map(|(_, id)| *id).collect());
+        let accounts = &self.accounts;
+        let is_key = token.kind == TokenKind::Key;
+        let is_heavy = accounts.weight_of(&token.principal) >= accounts.token_bytes_max(&token.principal);
+        let parent = accounts.lineage(token.parent).next().filter(|parent| !parent.can_mint);
+        let has_many_tickets =
+            parent.is_some_and(|parent| accounts.children(parent.id()).nth(TICKETS_MAX - 1).is_some());
+        let rejections = [
+            (accounts.token(token.id()).is_some(), AccountRejection::TokenExists),
+            (is_key && accounts.user(&token.principal).is_none(), AccountRejection::UserNotFound),
+            (!accounts.has_origin(&token.principal, token.parent, token.password), AccountRejection::OriginRevoked),
+            (
+                token.kind == TokenKind::Token && accounts.lineage(token.parent).count() >= GENERATIONS_MAX,
+                AccountRejection::TooManyGenerations,
+            ),
+            (!is_key && (is_heavy || has_many_tickets), AccountRejection::TooManyTokens),
+        ];
+        if let Some((_, rejection)) = rejections.into_iter().find(|(applies, _)| *applies) {
+            return Err(rejection);
+        }
+        self.put_token(token);
+        Ok(())
+    }
+
+    fn put_token(&mut self, token: &Token) {
+        self.accounts.insert_token(token.clone());
+        self.keys.insert(key(b't', token.id().to_string()));
+    }
+
+    fn revoke(&mut self, mut ids: Vec<TokenId>) {
+        while let Some(id) = ids.pop() {
+            ids.extend(self.accounts.children(id));
+            self.accounts.remove_token(id);
+            self.keys.insert(key(b't', id.to_string()));
+        }
+    }
+
+    fn set_acl(&mut self, acl: &Acl, is_present: bool) {
+        self.keys.extend(self.accounts.acls.set(acl, is_present).map(|name| key(b'a', name)));
+    }
+
+    fn set_quota(&mut self, principal: &Principal, rate: Rate) {
+        if rate.is_empty() {
+            self.accounts.quotas.remove_mut(principal);
+        } else {
+            self.accounts.quotas.insert_mut(principal.clone(), rate);
+        }
+        self.keys.insert(key(b'q', principal.name()));
+    }
+}
+
+/// The accounts in a backup, and their restore.
+///
+/// A restore adds the entries in parts. Their order makes sure that nobody has more rights after a part than after all.
+/// A cluster takes each entry once, and only one whole backup. So a repeated restore brings back no key that was
+/// revoked since.
+impl Accounts {
+    /// All entries for a backup: first what limits a caller, then what allows, and each token after its parent. Tickets
+    /// that work once are left out.
+    pub fn export(&self) -> impl Iterator<Item = AccountEntry> {
+        let acls = |permission| {
+            self.acls.list(None, None).filter(move |acl| acl.permission == permission).cloned().map(AccountEntry::Acl)
+        };
+        let users = self.users.values().cloned().map(AccountEntry::User);
+        let quotas = self.quotas().map(|(principal, rate)| AccountEntry::Quota(principal.clone(), *rate));
+
+        let mut tokens: Vec<_> =
+            self.tokens.values().filter(|token| !matches!(token.kind, TokenKind::Ticket { .. })).collect();
+        tokens.sort_by_cached_key(|token| self.lineage(token.parent).count());
+        let tokens = tokens.into_iter().cloned().map(AccountEntry::Token);
+
+        acls(Permission::Deny).chain(users).chain(quotas).chain(acls(Permission::Allow)).chain(tokens)
+    }
+
+    /// Whether another user has the name of one in a backup. Each would get the rights of the other. Every cluster has
+    /// an `admin`.
+    pub fn has_namesake(&self, saved: &User) -> bool {
+        saved.principal != Principal::ADMIN
+            && self.user(&saved.principal).is_some_and(|own| own.created_at != saved.created_at)
+    }
+}
+
+impl Changing {
+    fn import(&mut self, part: &ImportPart) -> Result<(), AccountRejection> {
+        let taken = match self.accounts.import {
+            Some(before) if before.export_id == part.export_id && before.is_complete => return Ok(()),
+            Some(before) if before.export_id == part.export_id => before.entries,
+            Some(before) if before.is_complete => return Err(AccountRejection::ImportedBefore),
+            _ => 0,
+        };
+        let first = u64::from(part.first);
+        if first > taken {
+            return Err(AccountRejection::ImportHasGap);
+        }
+
+        for (_, entry) in (first..).zip(&part.entries).filter(|(place, _)| *place >= taken) {
+            self.add(entry)?;
+        }
+        let entries = taken.max(first + part.entries.len() as u64);
+        self.accounts.import = Some(ImportProgress { export_id: part.export_id, entries, is_complete: part.is_last });
+        self.keys.insert(key(IMPORT, ""));
+        Ok(())
+    }
+
+    fn add(&mut self, entry: &AccountEntry) -> Result<(), AccountRejection> {
+        match entry {
+            AccountEntry::User(saved) if self.accounts.has_namesake(saved) => return Err(AccountRejection::UserExists),
+            AccountEntry::User(saved) => {
+                // The operator may be signed in with the password of the new cluster.
+                let has_password = self.accounts.user(&saved.principal).is_some_and(|own| own.password.is_some());
+                let password = saved.password.clone().filter(|_| !has_password);
+                self.put_user(&saved.principal, Some(saved.groups.clone()), password, saved.created_at);
+            }
+            AccountEntry::Token(token) => match self.create_token(token) {
+                // The token is there, or its origin was removed since an earlier part.
+                Err(
+                    AccountRejection::TokenExists | AccountRejection::OriginRevoked | AccountRejection::UserNotFound,
+                ) => {}
+                // The tokens were within the limit in the order of their creation.
+                Err(AccountRejection::TooManyTokens) => self.put_token(token),
+                created => created?,
+            },
+            AccountEntry::Acl(acl) => {
+                self.set_acl(acl, true);
+                if self.accounts.acls.at(&key_of(acl)).len() > ACLS_PER_NAME_MAX {
+                    return Err(AccountRejection::TooMany);
+                }
+            }
+            AccountEntry::Quota(principal, rate) => self.set_quota(principal, *rate),
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,239 @@
+//! What a credential proves, and what that allows. The functions are pure.
+//!
+//! A super user may do everything. For others a matching ACL must allow the operation, and none may deny it. Internal
+//! topics also need `describe` on the cluster. A scope limits the result.
+
+use std::net::IpAddr;
+
+use tidegate_types::{Timestamp, TopicName};
+
+use super::accounts::Accounts;
+use super::acl::{Acl, Operation, Operations, Permission, Resource, ResourceType};
+use super::entry::User;
+use super::password::Salt;
+use super::principal::Principal;
+use super::scope::{NamePattern, Scope};
+use super::token::{Token, TokenId, TokenKind};
+
+/// The kind of a credential.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Method {
+    /// There is none, and none is needed.
+    None,
+    /// An API key, a token or a ticket.
+    Token,
+    /// A user's password.
+    Password,
+    /// A JSON Web Token of a configured issuer.
+    Jwt,
+    /// A client certificate.
+    Certificate,
+}
+
+impl Method {
+    /// The name in JSON.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::None => "none",
+            Self::Token => "token",
+            Self::Password => "password",
+            Self::Jwt => "jwt",
+            Self::Certificate => "certificate",
+        }
+    }
+}
+
+/// What a credential proves.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Identity {
+    /// The user.
+    pub principal: Principal,
+    /// The groups that an issuer has stated. Those of a user in the metadata are looked up for each check.
+    pub groups: Vec<Principal>,
+    /// The kind of the credential.
+    pub method: Method,
+    /// The token whose revocation ends the identity.
+    pub token: Option<TokenId>,
+    /// The salt of the password whose change ends the identity.
+    pub password: Option<Salt>,
+    /// The first time at which it is not valid; `None` for never.
+    pub expires_at: Option<Timestamp>,
+    /// What it is limited to; `None` for all rights of the user.
+    pub scope: Option<Scope>,
+    /// Whether it may mint tokens.
+    pub can_mint: bool,
+}
+
+impl Identity {
+    /// The identity of a credential that a protocol has verified itself. Nothing in the metadata ends it.
+    pub fn new(method: Method, principal: Principal, groups: Vec<Principal>, expires_at: Option<Timestamp>) -> Self {
+        Self { principal, groups, method, token: None, password: None, expires_at, scope: None, can_mint: true }
+    }
+
+    pub fn of_user(user: &User) -> Self {
+        Self {
+            password: user.password.as_ref().map(|it| it.salt),
+            ..Self::new(Method::Password, user.principal.clone(), Vec::new(), None)
+        }
+    }
+
+    /// A used ticket is removed, so its identity ends with the credential that has made it.
+    pub fn of_token(token: &Token) -> Self {
+        let id = if matches!(token.kind, TokenKind::Ticket { .. }) { token.parent } else { Some(token.id()) };
+        let base = Self::new(Method::Token, token.principal.clone(), token.groups.clone(), token.expires_at);
+        Self { token: id, password: token.password, scope: token.scope.clone(), can_mint: token.can_mint, ..base }
+    }
+
+    /// The owner of what it stores and holds; `None` if it needs no credential.
+    pub fn owner(&self) -> Option<&Principal> {
+        (self.method != Method::None).then_some(&self.principal)
+    }
+
+    /// All its groups.
+    pub fn all_groups<'a>(&'a self, accounts: &'a Accounts) -> impl Iterator<Item = &'a Principal> {
+        self.groups.iter().chain(accounts.user(&self.principal).into_iter().flat_map(|user| &user.groups))
+    }
+}
+
+/// Why an operation is allowed or not.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Verdict {
+    /// The principal, or one of its groups, is a super user.
+    SuperUser,
+    /// An ACL allows it, and none denies it.
+    Allowed,
+    /// An ACL denies it.
+    Denied,
+    /// No ACL allows it.
+    NoAcl,
+    /// The topic is internal, and the principal may not describe the cluster.
+    InternalTopic,
+}
+
+/// A verdict, and the ACLs that have decided it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Explanation {
+    /// The verdict.
+    pub verdict: Verdict,
+    /// The ACLs that deny the operation, else those that allow it.
+    pub acls: Vec<Acl>,
+}
+
+/// An identity at an address, with what one state of the accounts says about it.
+#[derive(Debug)]
+pub struct Subject {
+    pub is_super: bool,
+    /// The user, every user, and the groups, as far as they have ACLs.
+    principals: Vec<Principal>,
+    host: Option<IpAddr>,
+    scope: Option<Scope>,
+}
+
+impl Subject {
+    pub fn new(identity: &Identity, host: Option<IpAddr>, accounts: &Accounts, super_users: &[Principal]) -> Self {
+        let own = || std::iter::once(&identity.principal).chain(identity.all_groups(accounts));
+        let has_acls = |principal: &&Principal| accounts.acls().list(Some(principal), None).next().is_some();
+        let mut principals: Vec<_> = own().chain([&Principal::ANY_USER]).filter(has_acls).cloned().collect();
+        principals.sort_unstable();
+        principals.dedup();
+        Self {
+            is_super: own().any(|principal| super_users.contains(principal)),
+            principals,
+            host,
+            scope: identity.scope.clone(),
+        }
+    }
+
+    fn applies(&self, acl: &Acl) -> bool {
+        acl.host.is_none() || acl.host == self.host
+    }
+
+    fn matching<'a>(&self, accounts: &'a Accounts, resource: Resource<'_>, mut visit: impl FnMut(&'a Acl)) {
+        for principal in &self.principals {
+            accounts.acls().matching(principal, resource, |acl| {
+                if self.applies(acl) {
+                    visit(acl);
+                }
+            });
+        }
+    }
+
+    fn is_hidden(&self, accounts: &Accounts, resource: Resource<'_>) -> bool {
+        let is_internal = resource.resource_type == ResourceType::Topic && TopicName::is_reserved(resource.name);
+        is_internal && !self.operations(accounts, Resource::CLUSTER).has(Operation::Describe)
+    }
+
+    /// What it may do with a resource.
+    pub fn operations(&self, accounts: &Accounts, resource: Resource<'_>) -> Operations {
+        let in_scope = self.scope.as_ref().map_or(Operations::ALL, |scope| scope.operations(resource));
+        if self.is_hidden(accounts, resource) {
+            return Operations::NONE;
+        }
+        if self.is_super || in_scope == Operations::NONE {
+            return in_scope;
+        }
+        let mut allowed = Operations::NONE;
+        let mut denied = Operations::NONE;
+        self.matching(accounts, resource, |acl| match acl.permission {
+            Permission::Allow => allowed = allowed | acl.operations(),
+            Permission::Deny => denied = denied | acl.operations(),
+        });
+        allowed & !denied & in_scope
+    }
+
+    /// Whether it may read every topic that begins with `prefix`, whichever topics exist. Internal topics do not count.
+    pub fn reads_all(&self, accounts: &Accounts, prefix: &str) -> bool {
+        let pattern = NamePattern::Prefix(prefix.to_owned());
+        let has_all = |scope: &Scope| {
+            scope.all_operations().has(Operation::Read) && scope.topics.iter().any(|own| own.covers(&pattern))
+        };
+        let counts = |acl: &Acl, permission| {
+            acl.permission == permission && self.applies(acl) && acl.operations().has(Operation::Read)
+        };
+        let mut is_allowed = false;
+        let mut is_denied = false;
+        for principal in &self.principals {
+            accounts.acls().covering(principal, Resource::topic(prefix), |acl| {
+                is_allowed |= counts(acl, Permission::Allow);
+                is_denied |= counts(acl, Permission::Deny);
+            });
+            is_denied |=
+                accounts.acls().below(principal, Resource::topic(prefix)).any(|acl| counts(acl, Permission::Deny));
+        }
+        self.scope.as_ref().is_none_or(has_all) && (self.is_super || (is_allowed && !is_denied))
+    }
+
+    /// Whether an ACL and the scope allow writing to any topic. ACLs that deny do not count.
+    pub fn writes_any(&self, accounts: &Accounts) -> bool {
+        let allows = |acl: &Acl| {
+            acl.permission == Permission::Allow && self.applies(acl) && acl.operations().has(Operation::Write)
+        };
+        let has_acl = || {
+            self.principals.iter().any(|principal| accounts.acls().below(principal, Resource::topic("")).any(allows))
+        };
+        let is_in_scope = self
+            .scope
+            .as_ref()
+            .is_none_or(|scope| scope.all_operations().has(Operation::Write) && !scope.topics.is_empty());
+        is_in_scope && (self.is_super || has_acl())
+    }
+
+    /// Why the ACLs allow an operation or not. The scope plays no part.
+    pub fn explain(&self, accounts: &Accounts, operation: Operation, resource: Resource<'_>) -> Explanation {
+        let mut allowing = Vec::new();
+        let mut denying = Vec::new();
+        self.matching(accounts, resource, |acl| match acl.permission {
+            _ if !acl.operations().has(operation) => {}
+            Permission::Allow => allowing.push(acl.clone()),
+            Permission::Deny => denying.push(acl.clone()),
+        });
+        let (verdict, acls) = match () {
+            () if self.is_super => (Verdict::SuperUser, Vec::new()),
+            () if !denying.is_empty() => (Verdict::Denied, denying),
+            () if allowing.is_empty() => (Verdict::NoAcl, allowing),
+            () if self.is_hidden(accounts, resource) => (Verdict::InternalTopic, allowing),
+            () => (Verdict::Allowed, allowing),
+        };
+        Explanation { verdict, acls }
+    }
+}

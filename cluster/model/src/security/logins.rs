@@ -1,0 +1,240 @@
+//! Limits the speed of guessing passwords. Each pair of address and user has its own counter, so no site can throttle
+//! another one.
+
+use std::collections::{BTreeMap, HashSet};
+use std::net::{IpAddr, Ipv6Addr};
+use std::time::Duration;
+
+use super::principal::Principal;
+
+/// A user and an address may fail so many times at once, and then once in each interval.
+const FAILURES_MAX: u32 = 10;
+const FAILURE_INTERVAL: Duration = Duration::from_secs(6);
+/// The users for which one address may have failures at a time. This slows down trying one password for all users.
+const USERS_PER_ADDRESS: usize = 64;
+/// One customer of a provider often gets an IPv6 network of this size (RFC 6177).
+pub(super) const SITE_BITS: u32 = 48;
+const COUNTERS_PER_SITE: usize = 512;
+/// The counters of all addresses.
+const COUNTERS_MAX: usize = 32_768;
+/// Counters without failures are removed at this interval.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+/// Correct passwords that are remembered.
+const REMEMBERED_MAX: usize = 10_000;
+
+/// A quick hash of a stored password, its user and a guess.
+type Fingerprint = [u8; 32];
+
+/// An IPv4 address, or the first `bits` of an IPv6 address.
+pub(super) fn network(address: IpAddr, bits: u32) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & !(u128::MAX >> bits)).into(),
+        IpAddr::V4(address) => address.into(),
+    }
+}
+
+/// Who tries a password. It does not matter whether the user exists.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Login {
+    pub(super) address: IpAddr,
+    /// `None` for all names that no user can have.
+    user: Option<Principal>,
+}
+
+impl Login {
+    /// An IPv6 client can choose the last 64 bits of its address (RFC 8981), so they are left out.
+    pub fn new(address: IpAddr, user: Option<Principal>) -> Self {
+        Self { address: network(address, 64), user }
+    }
+}
+
+/// The wrong passwords from one address that this node has not forgotten yet.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FailedLogins {
+    /// An IPv4 address, or the first address of an IPv6 network of 64 bits.
+    pub address: IpAddr,
+    /// The users whose passwords it has tried.
+    pub users: Vec<Principal>,
+    /// The wrong passwords. For each name, one is forgotten in six seconds.
+    pub failures: u32,
+    /// Whether it is refused now for some name.
+    pub is_throttled: bool,
+}
+
+/// What happens to a guess.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Attempt {
+    /// It is known to be correct.
+    Correct,
+    /// It has to be hashed.
+    Unknown,
+    /// It is refused, whether it is correct or not. The next one is admitted after this time.
+    Throttled(Duration),
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+struct Counter {
+    /// The monotonic time at which all failures are forgotten.
+    end: Duration,
+    last: Option<Fingerprint>,
+}
+
+impl Counter {
+    fn failures(&self, now: Duration) -> u32 {
+        u32::try_from(self.end.saturating_sub(now).as_nanos().div_ceil(FAILURE_INTERVAL.as_nanos()))
+            .unwrap_or(FAILURES_MAX)
+    }
+
+    fn wait(&self, now: Duration) -> Duration {
+        self.end.saturating_sub(now + FAILURE_INTERVAL * (FAILURES_MAX - 1))
+    }
+}
+
+/// The failed and the correct guesses that a node remembers.
+#[derive(Debug, Default)]
+pub struct Logins {
+    counters: BTreeMap<Login, Counter>,
+    next_sweep: Duration,
+    correct: HashSet<Fingerprint>,
+}
+
+impl Logins {
+    /// Decides about a guess. It counts as a failure until [`Logins::remember`] says otherwise, so a client that
+    /// disconnects before its check gains nothing. A repetition of the last guess is free, because many connections of
+    /// one client send the same password.
+    pub fn attempt(&mut self, login: &Login, guess: &Fingerprint, now: Duration) -> Attempt {
+        if now >= self.next_sweep {
+            self.counters.retain(|_, counter| counter.end > now);
+            self.next_sweep = now + SWEEP_INTERVAL;
+        }
+
+        let counter = match self.counters.get(login) {
+            Some(counter) if counter.last.as_ref() == Some(guess) => return Attempt::Unknown,
+            Some(counter) if !counter.wait(now).is_zero() => return Attempt::Throttled(counter.wait(now)),
+            Some(counter) => *counter,
+            None if self.counters_of(login.address, 64) >= USERS_PER_ADDRESS => {
+                return Attempt::Throttled(FAILURE_INTERVAL);
+            }
+            None if self.counters_of(login.address, SITE_BITS) >= COUNTERS_PER_SITE => {
+                return Attempt::Throttled(FAILURE_INTERVAL);
+            }
+            // A refusal would let many addresses block all others. The guess is not counted, so it always waits for its
+            // turn to be hashed.
+            None if self.counters.len() >= COUNTERS_MAX => return Attempt::Unknown,
+            None => Counter::default(),
+        };
+        if self.correct.contains(guess) {
+            return Attempt::Correct;
+        }
+
+        self.counters
+            .insert(login.clone(), Counter { end: now.max(counter.end) + FAILURE_INTERVAL, last: Some(*guess) });
+        Attempt::Unknown
+    }
+
+    /// The counters of the network with the first `bits` of an address.
+    fn counters_of(&self, address: IpAddr, bits: u32) -> usize {
+        let first = network(address, bits);
+        self.counters
+            .range(Login { address: first, user: None }..)
+            .take_while(|(login, _)| network(login.address, bits) == first)
+            .count()
+    }
+
+    /// Notes that a guess was correct.
+    pub fn remember(&mut self, login: &Login, guess: Fingerprint, now: Duration) {
+        if let Some(counter) = self.counters.get_mut(login).filter(|counter| counter.last == Some(guess)) {
+            *counter = Counter { end: counter.end.saturating_sub(FAILURE_INTERVAL), last: None };
+            if counter.end <= now {
+                self.counters.remove(login);
+            }
+        }
+
+        if self.correct.len() >= REMEMBERED_MAX {
+            self.correct.clear();
+        }
+        self.correct.insert(guess);
+    }
+
+    /// The addresses with failures.
+    pub fn failed(&self, now: Duration) -> Vec<FailedLogins> {
+        let counters = Vec::from_iter(self.counters.iter().filter(|(_, counter)| counter.end > now));
+        let describe = |of_address: &[(&Login, &Counter)]| {
+            let (first, _) = of_address[0];
+            FailedLogins {
+                address: first.address,
+                users: of_address.iter().filter_map(|(login, _)| login.user.clone()).collect(),
+                failures: of_address.iter().map(|(_, counter)| counter.failures(now)).sum(),
+                is_throttled: of_address.len() >= USERS_PER_ADDRESS
+                    || of_address.iter().any(|(_, counter)| !counter.wait(now).is_zero()),
+            }
+        };
+        counters.chunk_by(|(one, _), (next, _)| one.address == next.address).map(describe).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Attempt::{Correct, Throttled, Unknown};
+    use super::*;
+
+    const RIGHT: Fingerprint = [100; 32];
+    const NOW: Duration = Duration::from_secs(100);
+
+    fn login(address: &str, user: usize) -> Login {
+        Login::new(address.parse().unwrap(), Principal::user(&user.to_string()))
+    }
+
+    /// Ten guesses pass at once, and then one in six seconds, even if they are never checked. Meanwhile the right
+    /// password is refused too.
+    #[test]
+    fn failures_are_forgotten_slowly() {
+        let mut logins = Logins::default();
+        let own = login("2001:db8::1", 0);
+        assert_eq!(own, login("2001:db8::2", 0));
+        assert_eq!(logins.attempt(&own, &RIGHT, NOW), Unknown);
+        logins.remember(&own, RIGHT, NOW);
+        assert!(logins.counters.is_empty());
+
+        let mut attempt = |guess: u8, later| logins.attempt(&own, &[guess; 32], NOW + Duration::from_secs(later));
+        for guess in 0..10 {
+            assert_eq!([attempt(100, 0), attempt(guess, 0), attempt(guess, 0)], [Correct, Unknown, Unknown]);
+        }
+        let refused = Throttled(FAILURE_INTERVAL);
+        assert_eq!(
+            [attempt(10, 0), attempt(100, 0), attempt(10, 6), attempt(11, 6)],
+            [refused, refused, Unknown, refused]
+        );
+    }
+
+    /// The many addresses of one IPv6 site cannot take all counters.
+    #[test]
+    fn a_site_has_its_share() {
+        let mut logins = Logins::default();
+        let refused =
+            (0..1_000).find(|net| logins.attempt(&login(&format!("2001:db8:0:{net}::1"), 0), &[0; 32], NOW) != Unknown);
+        assert_eq!(refused, Some(COUNTERS_PER_SITE));
+    }
+
+    /// An address has its share of the counters. When all are taken, other addresses still get a check, but no answer
+    /// without one.
+    #[test]
+    fn many_guessers_throttle_nobody_else() {
+        let mut logins = Logins::default();
+        let other = login("192.0.2.1", 0);
+        logins.remember(&other, RIGHT, NOW);
+
+        for address in 0..COUNTERS_MAX / USERS_PER_ADDRESS {
+            assert_eq!(logins.attempt(&other, &RIGHT, NOW), Correct);
+            let address = format!("2001:db8:{address}::1");
+            let refused = (0..100).find(|user| logins.attempt(&login(&address, *user), &[0; 32], NOW) != Unknown);
+            assert_eq!(refused, Some(USERS_PER_ADDRESS));
+        }
+        assert_eq!(logins.attempt(&other, &RIGHT, NOW), Unknown);
+        assert_eq!(logins.counters.len(), COUNTERS_MAX);
+        assert!(logins.failed(NOW).iter().all(|it| it.is_throttled && it.failures == 64));
+
+        assert_eq!(logins.attempt(&other, &RIGHT, NOW + FAILURE_INTERVAL), Correct);
+        assert!(logins.counters.is_empty());
+    }
+}

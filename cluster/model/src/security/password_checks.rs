@@ -1,0 +1,192 @@
+//! Hashes passwords on one thread, for all callers in turn.
+//!
+//! ```text
+//!   user at an address ─> address ─> site ─┬─> thread
+//!                           administrator ─┘
+//! ```
+//!
+//! Each lane is first in, first out, and lets one hash at a time into the next lane. So a site with a thousand waiting
+//! hashes delays the login of another site by one hash.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::OwnedMutexGuard;
+
+use super::logins::{Login, Logins, SITE_BITS, network};
+use super::principal::Principal;
+use crate::tasks::run_blocking;
+
+/// The hashes that wait in a first lane.
+const WAITING_MAX: usize = 64;
+/// The checks that wait in any lane: of one address, of one site, and all. An audited request outlasts its connection,
+/// so the limit on connections does not bound them.
+const ADDRESS_CHECKS_MAX: usize = 256;
+const SITE_CHECKS_MAX: usize = 1_024;
+const CHECKS_MAX: usize = 16_384;
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum LaneId {
+    Login(Login),
+    Address(IpAddr),
+    Site(IpAddr),
+    Administrator(Principal),
+    Thread,
+}
+
+#[derive(Debug, Default)]
+struct Lane {
+    /// Tokio's mutex is first in, first out.
+    front: Arc<tokio::sync::Mutex<()>>,
+    places: usize,
+}
+
+type Lanes = Arc<Mutex<BTreeMap<LaneId, Lane>>>;
+
+/// A place in a lane. The lane is removed with its last place.
+struct Place {
+    lanes: Lanes,
+    id: LaneId,
+    front: Option<OwnedMutexGuard<()>>,
+}
+
+impl Place {
+    /// `None` if the lane has `places_max` places already.
+    fn take(lanes: &Lanes, id: LaneId, places_max: usize) -> Option<Self> {
+        Some(lanes.lock().entry(id.clone()).or_default()).filter(|lane| lane.places < places_max)?.places += 1;
+        Some(Self { lanes: Arc::clone(lanes), id, front: None })
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        self.front = None;
+        let mut lanes = self.lanes.lock();
+        match lanes.get_mut(&self.id) {
+            Some(lane) if lane.places > 1 => lane.places -= 1,
+            _ => _ = lanes.remove(&self.id),
+        }
+    }
+}
+
+/// Limits the time that a node spends on passwords, and the speed of guessing.
+#[derive(Debug, Default)]
+pub struct PasswordChecks {
+    logins: Mutex<Logins>,
+    lanes: Lanes,
+    /// Each check has a place here for all shared lanes that it will pass.
+    admitted: Lanes,
+}
+
+impl PasswordChecks {
+    pub fn logins(&self) -> MutexGuard<'_, Logins> {
+        self.logins.lock()
+    }
+
+    /// Runs the check of a guess in its turn. `None` if too many wait.
+    pub async fn check(&self, login: Login, check: impl FnOnce() -> bool + Send + 'static) -> Option<bool> {
+        let shared = [LaneId::Address(login.address), LaneId::Site(network(login.address, SITE_BITS)), LaneId::Thread];
+        let limits = shared.iter().zip([ADDRESS_CHECKS_MAX, SITE_CHECKS_MAX, CHECKS_MAX]);
+        let _admitted =
+            limits.map(|(id, most)| Place::take(&self.admitted, id.clone(), most)).collect::<Option<Vec<_>>>()?;
+
+        self.run(LaneId::Login(login), &shared, check).await
+    }
+
+    /// Runs the hash of a new password in its turn. `None` if too many of the same administrator wait.
+    pub async fn hash<T: Send + 'static>(
+        &self,
+        administrator: Principal,
+        hash: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        self.run(LaneId::Administrator(administrator), &[LaneId::Thread], hash).await
+    }
+
+    async fn run<T: Send + 'static>(
+        &self,
+        own: LaneId,
+        shared: &[LaneId],
+        hash: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        let mut places = vec![self.reach_front(own, WAITING_MAX).await?];
+        for id in shared {
+            places.push(self.reach_front(id.clone(), usize::MAX).await?);
+        }
+
+        // The job has the places, because it goes on if its client disconnects.
+        let job = move || {
+            let _places = places;
+            hash()
+        };
+        run_blocking(job).await.ok()
+    }
+
+    /// Waits for the front of a lane. `None` if the lane has `places_max` places already.
+    async fn reach_front(&self, id: LaneId, places_max: usize) -> Option<Place> {
+        let mut place = Place::take(&self.lanes, id, places_max)?;
+        let front = Arc::clone(&self.lanes.lock().get(&place.id)?.front);
+        place.front = Some(front.lock_owned().await);
+        Some(place)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+    use futures_util::future::join_all;
+
+    use super::*;
+
+    /// Queues the checks of a flood, and then one of `other`. Returns how many ran before that one, and how many were
+    /// refused.
+    async fn behind(flood: impl Fn(usize) -> Login, other: Login) -> (usize, usize) {
+        let checks = PasswordChecks::default();
+        let order = Arc::new(Mutex::new(Vec::new()));
+        let busy = checks.reach_front(LaneId::Thread, 1).await;
+        let check = |login: Login| {
+            let order = Arc::clone(&order);
+            let note = checks.check(login.clone(), move || {
+                order.lock().push(login);
+                true
+            });
+            Box::pin(tokio::task::unconstrained(note))
+        };
+
+        let mut waiting = Vec::from_iter((0..100).map(flood).chain([other.clone()]).map(check));
+        waiting.retain_mut(|check| check.now_or_never().is_none());
+        let refused = 101 - waiting.len();
+        // One client disconnects.
+        drop(waiting.remove(1));
+        drop(busy);
+        join_all(waiting).await;
+
+        assert!(checks.lanes.lock().is_empty());
+        (order.lock().iter().position(|login| *login == other).unwrap(), refused)
+    }
+
+    /// One address with many names gets a limited number of places.
+    #[tokio::test]
+    async fn waiting_checks_are_limited() {
+        let checks = PasswordChecks::default();
+        let _busy = checks.reach_front(LaneId::Thread, 1).await;
+        let login = |user: usize| Login::new([192, 0, 2, 1].into(), Principal::user(&user.to_string()));
+
+        let mut waiting = Vec::from_iter((0..1_000).map(|user| Box::pin(checks.check(login(user), || true))));
+        waiting.retain_mut(|check| check.now_or_never().is_none());
+        assert_eq!(waiting.len(), ADDRESS_CHECKS_MAX);
+        drop(waiting);
+        assert!(checks.admitted.lock().is_empty());
+    }
+
+    /// A flood delays another caller by one hash, whether it has one name, many names, or many addresses of a site.
+    #[tokio::test]
+    async fn callers_take_turns() {
+        let login =
+            |address: &str, user: usize| Login::new(address.parse().unwrap(), Principal::user(&user.to_string()));
+        assert_eq!(behind(|_| login("192.0.2.1", 0), login("192.0.2.1", 1)).await, (1, 100 - WAITING_MAX));
+        assert_eq!(behind(|n| login("2001:db8::1", n), login("2001:db8:0:1::1", 0)).await, (1, 0));
+        assert_eq!(behind(|n| login(&format!("2001:db8:0:{n}::1"), 0), login("192.0.2.2", 0)).await, (1, 0));
+    }
+}

@@ -1,0 +1,203 @@
+//! Scopes. A token with a scope may do only what both the scope and the ACLs of its principal allow.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::acl::{Operation, Operations, Resource, ResourceType};
+
+/// One name, or all names with a prefix. No character has a special meaning.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum NamePattern {
+    /// This name.
+    Name(String),
+    /// All names that begin with this text, which may be empty.
+    Prefix(String),
+}
+
+impl NamePattern {
+    /// The name or the prefix.
+    pub fn text(&self) -> &str {
+        let (Self::Name(text) | Self::Prefix(text)) = self;
+        text
+    }
+
+    fn matches(&self, name: &str) -> bool {
+        match self {
+            Self::Name(own) => own == name,
+            Self::Prefix(prefix) => name.starts_with(prefix),
+        }
+    }
+
+    /// Whether it matches all names that `other` matches.
+    pub(super) fn covers(&self, other: &Self) -> bool {
+        !matches!((self, other), (Self::Name(_), Self::Prefix(_))) && self.matches(other.text())
+    }
+}
+
+/// What each record that a token writes must have.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WriteRule {
+    /// The key, or its prefix.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<NamePattern>,
+    /// The node adds these headers.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub headers: BTreeMap<String, String>,
+}
+
+impl WriteRule {
+    /// The key with which a record is written.
+    ///
+    /// # Errors
+    /// A sentence about the rule that the record breaks.
+    pub fn check<'r>(
+        &'r self,
+        key: Option<&'r [u8]>,
+        mut header_names: impl Iterator<Item = &'r str>,
+    ) -> Result<Option<&'r [u8]>, String> {
+        // Readers of HTTP headers, and people, do not tell the cases apart.
+        let own = |name: &str| self.headers.keys().find(|own| own.eq_ignore_ascii_case(name));
+        if let Some(name) = header_names.find_map(own) {
+            return Err(format!("the node sets the header '{name}' for this token, so a record cannot have it"));
+        }
+
+        match &self.key {
+            Some(NamePattern::Name(own)) if key.is_none_or(|key| key == own.as_bytes()) => Ok(Some(own.as_bytes())),
+            Some(NamePattern::Name(own)) => Err(format!("this token writes only records with the key '{own}'")),
+            Some(NamePattern::Prefix(prefix)) if !key.is_some_and(|key| key.starts_with(prefix.as_bytes())) => {
+                Err(format!("this token writes only records whose key begins with '{prefix}'"))
+            }
+            Some(NamePattern::Prefix(_)) | None => Ok(key),
+        }
+    }
+
+    /// Whether each record that is written under `other` has what this rule asks for.
+    fn covers(&self, other: &Self) -> bool {
+        let has_key = |own: &NamePattern| other.key.as_ref().is_some_and(|other| own.covers(other));
+        self.key.as_ref().is_none_or(has_key)
+            && self.headers.iter().all(|(name, value)| other.headers.get(name) == Some(value))
+    }
+
+    pub(super) fn texts(&self) -> impl Iterator<Item = &str> {
+        let headers = self.headers.iter().flat_map(|(name, value)| [name.as_str(), value.as_str()]);
+        self.key.iter().map(NamePattern::text).chain(headers)
+    }
+}
+
+/// Operations, and the resources on which they may be done. It is stored in the metadata.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Scope {
+    /// The operations. They imply others as in ACLs.
+    pub actions: Vec<Operation>,
+    /// The topics.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub topics: Vec<NamePattern>,
+    /// The groups.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub groups: Vec<NamePattern>,
+    /// The transactional ids.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub transactional_ids: Vec<NamePattern>,
+    /// Whether the operations apply to the cluster.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub cluster: bool,
+    /// What its records must have.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub writes: Option<WriteRule>,
+    /// It reads only records for which this CEL expression is true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub filter: Option<String>,
+}
+
+impl Scope {
+    /// Whether it has a rule for single records.
+    pub fn binds_records(&self) -> bool {
+        self.writes.is_some() || self.filter.is_some()
+    }
+
+    pub(super) fn all_operations(&self) -> Operations {
+        self.actions.iter().fold(Operations::NONE, |all, action| all | Operations::implied_by(*action))
+    }
+
+    pub fn operations(&self, resource: Resource<'_>) -> Operations {
+        let is_inside = match resource.resource_type {
+            ResourceType::Topic => self.topics.iter().any(|pattern| pattern.matches(resource.name)),
+            ResourceType::Group => self.groups.iter().any(|pattern| pattern.matches(resource.name)),
+            ResourceType::Cluster => self.cluster,
+            ResourceType::TransactionalId => self.transactional_ids.iter().any(|it| it.matches(resource.name)),
+        };
+        if is_inside { self.all_operations() } else { Operations::NONE }
+    }
+
+    /// The field in which `other` allows more than this scope; `None` if `other` is a subset.
+    pub fn exceeded_by(&self, other: &Self) -> Option<&'static str> {
+        let covers = |own: &[NamePattern], others: &[NamePattern]| {
+            others.iter().all(|other| own.iter().any(|own| own.covers(other)))
+        };
+        let fields = [
+            ("actions", self.all_operations().covers(other.all_operations())),
+            ("topics", covers(&self.topics, &other.topics)),
+            ("groups", covers(&self.groups, &other.groups)),
+            ("transactional_ids", covers(&self.transactional_ids, &other.transactional_ids)),
+            ("cluster", self.cluster || !other.cluster),
+            ("writes", self.writes.as_ref().is_none_or(|own| other.writes.as_ref().is_some_and(|it| own.covers(it)))),
+            ("filter", self.filter.is_none() || self.filter == other.filter),
+        ];
+        fields.into_iter().find(|(_, is_covered)| !is_covered).map(|(field, _)| field)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rule(key: Option<NamePattern>, headers: &[(&str, &str)]) -> WriteRule {
+        WriteRule { key, headers: headers.iter().map(|&(name, value)| (name.into(), value.into())).collect() }
+    }
+
+    fn name(text: &str) -> Option<NamePattern> {
+        Some(NamePattern::Name(text.to_owned()))
+    }
+
+    fn prefix(text: &str) -> Option<NamePattern> {
+        Some(NamePattern::Prefix(text.to_owned()))
+    }
+
+    #[test]
+    fn records_keep_the_rule() {
+        for (own, key, header, written) in [
+            (name("ann"), None, "other", Ok(Some("ann"))),
+            (name("ann"), Some("ann"), "other", Ok(Some("ann"))),
+            (name("ann"), Some("anna"), "other", Err(())),
+            (prefix("ann/"), Some("ann/1"), "other", Ok(Some("ann/1"))),
+            (prefix("ann/"), Some("ann"), "other", Err(())),
+            (prefix(""), None, "other", Err(())),
+            (None, None, "authors", Ok(None)),
+            (None, None, "Author", Err(())),
+        ] {
+            let rule = rule(own, &[("author", "ann")]);
+            let checked = rule.check(key.map(str::as_bytes), [header].into_iter());
+            assert_eq!(checked.map_err(drop), written.map(|key| key.map(str::as_bytes)), "{rule:?} {key:?} {header}");
+        }
+    }
+
+    #[test]
+    fn a_minted_token_keeps_the_rules() {
+        let writes = Some(rule(prefix("a"), &[("app", "chat")]));
+        let own = Scope { writes, filter: Some("key == 'a'".to_owned()), ..Scope::default() };
+        for (writes, is_subset) in [
+            (Some(rule(name("ann"), &[("app", "chat"), ("author", "ann")])), true),
+            (Some(rule(name("ben"), &[("app", "chat")])), false),
+            (Some(rule(None, &[("app", "chat")])), false),
+            (Some(rule(prefix("a"), &[("app", "bank")])), false),
+            (None, false),
+        ] {
+            assert_eq!(own.exceeded_by(&Scope { writes, ..own.clone() }), (!is_subset).then_some("writes"));
+        }
+        for filter in [None, Some("true".to_owned())] {
+            assert_eq!(own.exceeded_by(&Scope { filter, ..own.clone() }), Some("filter"));
+        }
+    }
+}

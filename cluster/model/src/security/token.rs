@@ -1,0 +1,204 @@
+//! API keys, tokens and tickets. The metadata has the SHA-256 of each secret, never the secret.
+
+use std::fmt::{self, Write as _};
+
+use ring::hmac;
+use serde::{Deserialize, Serialize};
+use tidegate_types::Timestamp;
+
+use super::password::{Salt, sha256};
+use super::principal::Principal;
+use super::quota::Rate;
+use super::scope::{Scope, WriteRule};
+
+const PREFIX: &str = "tg_";
+const TIME_DIGITS: usize = 8;
+const RANDOM_BYTES: usize = 24;
+/// An expired token is kept for so long, so that its caller is told that it has expired.
+const KEPT_MS: i64 = 600_000;
+/// About the memory of a token without its texts, and of a text without its characters.
+const TOKEN_BYTES: usize = 800;
+const TEXT_BYTES: usize = 48;
+
+/// The public name of a token: the first 8 bytes of its hash.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct TokenId(pub u64);
+
+impl TokenId {
+    /// Reads 16 hexadecimal digits in lower case.
+    pub fn parse(text: &str) -> Option<Self> {
+        u64::from_str_radix(text, 16).ok().map(Self).filter(|id| id.to_string() == text)
+    }
+
+    pub fn of(hash: &[u8; 32]) -> Self {
+        Self(u64::from_be_bytes(hash.as_chunks::<8>().0[0]))
+    }
+}
+
+impl fmt::Display for TokenId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+/// What a client presents: `tg_`, then in hexadecimal digits the second of its creation (8) and 192 random bits (48).
+#[derive(Clone, PartialEq, Eq)]
+pub struct TokenSecret(String);
+
+impl TokenSecret {
+    /// A text without the secrets in it, for a log.
+    pub fn redact(text: &str) -> String {
+        let mut parts = text.split(PREFIX);
+        let mut redacted = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let rest = part.trim_start_matches(|digit: char| digit.is_ascii_hexdigit());
+            let is_secret = part.len() - rest.len() >= 2 * RANDOM_BYTES;
+            redacted.extend(if is_secret { ["(a secret)", rest] } else { [PREFIX, part] });
+        }
+        redacted
+    }
+
+    pub fn new(now: Timestamp, random: [u8; RANDOM_BYTES]) -> Self {
+        let mut text = format!("{PREFIX}{:08x}", (now.millis() / 1_000) & 0xffff_ffff);
+        // Writing to a string cannot fail.
+        random.iter().for_each(|byte| _ = write!(text, "{byte:02x}"));
+        Self(text)
+    }
+
+    /// The secret of this token's reusable ticket. Only the token's holder can compute it, and it says nothing about
+    /// the token.
+    pub fn ticket_for(&self, path: &str, created_at: Timestamp) -> Self {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, self.0.as_bytes());
+        let tag = hmac::sign(&key, format!("ticket {} {path}", created_at.millis()).as_bytes());
+        Self::new(created_at, std::array::from_fn(|index| tag.as_ref()[index]))
+    }
+
+    /// `None` if the text has another form.
+    pub fn parse(text: &str) -> Option<Self> {
+        let digits = text.strip_prefix(PREFIX).filter(|digits| digits.len() == TIME_DIGITS + 2 * RANDOM_BYTES)?;
+        digits.bytes().all(|byte| byte.is_ascii_hexdigit()).then(|| Self(text.to_owned()))
+    }
+
+    /// The text for the client.
+    pub fn reveal(&self) -> &str {
+        &self.0
+    }
+
+    /// The id of its token.
+    pub fn id(&self) -> TokenId {
+        TokenId::of(&self.hash())
+    }
+
+    pub fn hash(&self) -> [u8; 32] {
+        sha256(self.0.as_bytes())
+    }
+
+    /// The time between `now` and the creation that the secret states, in seconds, in either direction.
+    pub fn age_seconds(&self, now: Timestamp) -> u64 {
+        let created = i64::from_str_radix(&self.0[PREFIX.len()..][..TIME_DIGITS], 16).unwrap_or_default();
+        created.abs_diff((now.millis() / 1_000) & 0xffff_ffff)
+    }
+}
+
+impl fmt::Debug for TokenSecret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("TokenSecret(…)")
+    }
+}
+
+/// The kind of a token.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TokenKind {
+    /// An API key, which an administrator has made for a user.
+    Key,
+    /// A token that a caller has made for its own principal.
+    Token,
+    /// It stands for its caller in one request.
+    Ticket {
+        /// The path of that request.
+        path: String,
+        /// The latest time for that request.
+        redeem_by: Timestamp,
+    },
+    /// It stands for its caller in any number of requests to one path.
+    ReusableTicket {
+        /// The path of those requests.
+        path: String,
+    },
+}
+
+impl TokenKind {
+    /// The only path that a ticket opens; `None` for a key or a token.
+    pub fn path(&self) -> Option<&str> {
+        match self {
+            Self::Ticket { path, .. } | Self::ReusableTicket { path } => Some(path),
+            Self::Key | Self::Token => None,
+        }
+    }
+}
+
+/// A key, a token or a ticket, as the metadata stores it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Token {
+    pub hash: [u8; 32],
+    /// Its kind.
+    pub kind: TokenKind,
+    /// Its user.
+    pub principal: Principal,
+    /// The groups that an issuer has stated for the user.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub groups: Vec<Principal>,
+    /// A label for people.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// The token that has minted it. Revoking that one revokes this one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parent: Option<TokenId>,
+    /// The salt of the password that has minted it. Changing the password revokes the token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password: Option<Salt>,
+    /// The time of its creation.
+    pub created_at: Timestamp,
+    /// The first time at which it is not valid; `None` for never.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_at: Option<Timestamp>,
+    /// What it is limited to; `None` for all rights of its user.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scope: Option<Scope>,
+    /// The limits for it and all tokens that it mints, together.
+    #[serde(default, skip_serializing_if = "Rate::is_empty")]
+    pub rate: Rate,
+    /// Whether it may mint tokens.
+    pub can_mint: bool,
+}
+
+impl Token {
+    /// Its public name.
+    pub fn id(&self) -> TokenId {
+        TokenId::of(&self.hash)
+    }
+
+    /// The time from which the creation of another token removes it.
+    pub(super) fn removed_at(&self) -> Option<Timestamp> {
+        match self.kind {
+            TokenKind::Ticket { redeem_by, .. } => Some(redeem_by),
+            TokenKind::Key | TokenKind::Token | TokenKind::ReusableTicket { .. } => {
+                self.expires_at.map(|end| Timestamp::from_millis(end.millis().saturating_add(KEPT_MS)))
+            }
+        }
+    }
+
+    /// About its memory, in bytes. All nodes refuse a token by this number, so it is part of the cluster version.
+    pub(super) fn weight(&self) -> usize {
+        let lists = self.scope.iter().flat_map(|scope| [&scope.topics, &scope.groups, &scope.transactional_ids]);
+        let patterns = lists.flatten().map(|pattern| pattern.text());
+        let texts =
+            patterns.chain(self.groups.iter().map(Principal::name)).chain(self.name.as_deref()).chain(self.kind.path());
+        let rules =
+            self.scope.iter().flat_map(|it| it.writes.iter().flat_map(WriteRule::texts).chain(it.filter.as_deref()));
+        let texts = texts.chain(rules);
+        TOKEN_BYTES + 2 * self.principal.name().len() + texts.map(|text| TEXT_BYTES + text.len()).sum::<usize>()
+    }
+}

@@ -1,0 +1,59 @@
+//! Starts tokio's tasks with their types erased.
+//!
+//! Tokio compiles several thousand lines of LLVM code for each type of future or closure that it runs. Through these
+//! functions, all tasks share three types, at the price of one or two more allocations for each task.
+
+use std::any::Any;
+use std::marker::PhantomData;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use tokio::task::{JoinError, JoinHandle};
+
+type AnyResult = Box<dyn Any + Send>;
+
+/// The result of a task. As with a [`JoinHandle`], the task goes on if this is dropped.
+#[derive(Debug)]
+pub struct Running<T> {
+    handle: JoinHandle<AnyResult>,
+    result: PhantomData<fn() -> T>,
+}
+
+impl<T: 'static> Future for Running<T> {
+    type Output = Result<T, JoinError>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        self.handle.poll_unpin(context).map_ok(|result| *result.downcast().expect("the task has boxed a `T`"))
+    }
+}
+
+/// As [`tokio::spawn`], for a task without a result.
+pub fn spawn(task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+    spawn_boxed(Box::pin(task))
+}
+
+/// As [`tokio::spawn`], for a task with a result.
+pub fn run<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> Running<T> {
+    let handle = run_boxed(Box::pin(task.map(|result| Box::new(result) as AnyResult)));
+    Running { handle, result: PhantomData }
+}
+
+/// As [`tokio::task::spawn_blocking`].
+pub fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Running<T> {
+    let handle = run_blocking_boxed(Box::new(|| Box::new(work())));
+    Running { handle, result: PhantomData }
+}
+
+fn spawn_boxed(task: BoxFuture<'static, ()>) -> JoinHandle<()> {
+    tokio::spawn(task)
+}
+
+fn run_boxed(task: BoxFuture<'static, AnyResult>) -> JoinHandle<AnyResult> {
+    tokio::spawn(task)
+}
+
+fn run_blocking_boxed(work: Box<dyn FnOnce() -> AnyResult + Send>) -> JoinHandle<AnyResult> {
+    tokio::task::spawn_blocking(work)
+}
