@@ -55,7 +55,7 @@ python() {
     cd "$folder"
     program=("$bin/python" example.py)
     export PYTHONDONTWRITEBYTECODE=1
-    unchanged "$root/tests/oracle/requirements.txt" && return
+    unchanged "$root"/tests/oracle/requirements*.txt && return
     rm -rf tidegate_client
     cp "$here/python/example.py" .
     # A warning is something left out of the client.

@@ -1,5 +1,6 @@
 //! Tests of invalid responses: too long, damaged, inconsistent; and of the order of errors.
 
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -20,6 +21,15 @@ fn resident_bytes() -> usize {
 /// A client reads no more bytes than the response can have, whatever its length header says.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn responses_are_limited() {
+    // Other tests would count in the memory of this process, so the test runs itself in a child.
+    const IS_CHILD: &str = "TEST_HAS_OWN_PROCESS";
+    if std::env::var_os(IS_CHILD).is_none() {
+        let mut child = Command::new(std::env::current_exe().unwrap());
+        let output = child.args(["--exact", "answers::responses_are_limited"]).env(IS_CHILD, "1").output().unwrap();
+        let printed = String::from_utf8_lossy(&output.stdout);
+        return assert!(printed.contains("ok. 1 passed;"), "{printed}");
+    }
+
     for announced in [None, Some(500 << 20), Some(usize::MAX / 2)] {
         let fake = Fake::start(move |_: &str, _: &[u8]| Says::Flood(announced)).await;
         let client = fake.client();

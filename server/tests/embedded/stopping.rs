@@ -1,17 +1,26 @@
 //! What live readers see of a node between the beginning of its shutdown and the end of its listener.
 
+use std::time::Instant;
+
 use serde_json::{Value, json};
 use tidegate_client::NewTopic;
 use tidegate_storage::io::Faulty;
 use tidegate_tests::http::{self, Request};
 use tidegate_tests::live::{Socket, Stream};
+use tidegate_tests::wait::TIMEOUT;
 use tidegate_types::Limits;
 
 use crate::node::TestNode;
 
-/// The next frame with this `op`.
-fn expect<E: std::fmt::Debug>(mut frame: impl FnMut() -> Result<Value, E>, op: &str) -> Value {
-    std::iter::repeat_with(|| frame().unwrap()).find(|frame| frame["op"] == op).unwrap()
+/// The next frame, which must have this `op`. Pings do not count.
+#[track_caller]
+fn expect(mut frame: impl FnMut() -> anyhow::Result<Value>, op: &str) -> Value {
+    let begun = Instant::now();
+    let mut frames = std::iter::repeat_with(|| frame().unwrap()).take_while(|_| begun.elapsed() < TIMEOUT);
+
+    let next = frames.find(|frame| frame["op"] != "ping").expect("a frame");
+    assert_eq!(next["op"], op, "{next}");
+    next
 }
 
 /// A stopping node ends streams cleanly and closes sockets with 1012. It answers a new request for events with 200,
@@ -22,7 +31,10 @@ async fn a_stopping_node_sends_its_clients_away() {
     node.client().unwrap().create_topic("t", &NewTopic::default()).await.unwrap();
     let mut events = Stream::open(node.address(), "/v1/topics/t/stream", "").unwrap();
     let mut socket = Socket::open(node.address(), false).unwrap();
-    expect(|| events.frame(), "caught_up");
+    let begun = Instant::now();
+    while events.frame().unwrap()["op"] != "caught_up" {
+        assert!(begun.elapsed() < TIMEOUT);
+    }
     socket.send(&json!({"op": "hello"})).unwrap();
     expect(|| socket.frame(), "ready");
 

@@ -3,13 +3,13 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | [`topics`] | topics, trimming, restores |
-//! | [`groups`] | listing, describing and deleting consumer groups |
+//! | [`topics`] | topics, their offsets, trimming, restores |
+//! | [`groups`] | listing, describing and deleting consumer groups; their committed offsets |
 //! | [`queues`] | the settings, records and dead letters of queues |
 //! | [`transactions`], [`producers`] | listing transactions; named producers |
 //! | [`cluster`] | nodes, configs, the quorum, elections, reassignments |
 //! | [`security`] | users, tokens, ACLs, quotas |
-//! | [`node`] | limits, rates, documentation, the console |
+//! | [`node`] | limits, rates, metrics, documentation, the console |
 
 mod cluster;
 mod groups;

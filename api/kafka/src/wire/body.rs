@@ -48,7 +48,7 @@ impl Body {
         self.parts.extend(files.pieces(FILE_PART_BYTES).map(Part::File));
     }
 
-    pub fn len(&self) -> u64 {
+    pub(crate) fn len(&self) -> u64 {
         self.parts.iter().map(Part::len).sum::<u64>() + self.end.len() as u64
     }
 
