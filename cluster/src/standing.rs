@@ -41,6 +41,12 @@ pub struct Standing {
     is_lost: watch::Sender<bool>,
 }
 
+impl Default for Standing {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl Standing {
     /// The standing of a node that needs no confirmation, until [`Standing::set`] says otherwise.
     pub fn new() -> Self {

@@ -123,7 +123,8 @@ async fn retention_waits_for_open_records() {
     assert_eq!(earliest_after(2).await, 3);
     assert_eq!(earliest_after(10).await, 10);
 
-    let figures = node.figures_when(|figures| figures.dead == 1).await;
+    // The totals are read before the dead-letter topic, so they can be older.
+    let figures = node.figures_when(|figures| figures.dead == 1 && figures.totals.contains_key(&End::Lost)).await;
     assert_eq!((figures.totals[&End::Acknowledged], figures.totals[&End::Lost]), (9, 1));
     node.stop().await;
 }
