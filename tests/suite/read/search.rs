@@ -103,7 +103,7 @@ fn searches_miss_nothing() {
 #[ignore = "make test-long"]
 fn slow_searches_report_their_progress() {
     let site = Site::new(2);
-    site.produce((0..1_500).map(|n| json!({"partition": n % 2, "value": {"n": n, "list": vec![1; 70]}})));
+    site.produce((0..1_500).map(|n| json!({"partition": n % 2, "value": {"n": n, "list": vec![1; 40]}})));
     let request = json!({"filter": "value.list.all(a, value.list.all(b, a == b)) && value.n == 1499"});
     let first = site.call("POST", "/v1/topics/t/search", &request);
     assert_eq!(json!([first["stopped_by"], first["records"]]), json!(["budget", []]));
