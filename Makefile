@@ -223,7 +223,8 @@ bench/groups: benches ## Measure joining, rebalancing, commits and idle members
 	@ulimit -n hard; exec $(BIN)/bench groups
 
 bench/controller: setup ## Measure the metadata of 100 nodes with up to a million partitions
-	@$(CARGO) run $(filter-out --workspace,$(LOCAL)) -p tidegate-benches --config 'profile.local.package.tidegate-machines.opt-level=3' --bin bench -- controller
+	@$(CARGO) build $(LOCAL) --config 'profile.local.package.tidegate-machines.opt-level=3' --bin bench
+	@exec $(BIN)/bench controller
 
 bench/live: benches ## Measure live streams beside a plain server and, if installed, nats-server (ARGS="fanout paced producers idle stalled state")
 	@ulimit -n hard; exec $(BIN)/bench live $(ARGS)
