@@ -45,6 +45,8 @@ fn the_node_follows_its_document() {
             "30",
         ])
         .args(["--exclude-path-regex", "/(stream|metrics)$", "--continue-on-failure", "--no-color"])
+        // This check measures how fast the tool generates its own data, so it fails on a busy machine.
+        .arg("--suppress-health-check=too_slow")
         .env("SCHEMATHESIS_HOOKS", "schemathesis_hooks")
         .env("PYTHONPATH", oracle::root().join("tests/oracle"))
         .env("PYTHONDONTWRITEBYTECODE", "1")

@@ -147,8 +147,14 @@ fn judge(nodes: &Nodes, driver: &Driver) {
     driver.until(nodes, "written all", |lines| !lines.of("produced").is_empty());
     let count = lines.numbers("produced")[0];
     for reader in READERS {
-        let all = BTreeSet::from_iter(0..count);
-        driver.until(nodes, &format!("{reader} all"), |lines| BTreeSet::from_iter(lines.numbers(reader)) == all);
+        // A reader can be far behind on a busy machine, so the time limit applies to each next record.
+        let seen = |lines: &Lines| BTreeSet::from_iter(lines.numbers(reader));
+        let mut known = seen(lines).len();
+        while (known as u64) < count {
+            driver.until(nodes, &format!("{reader} more than {known} of {count}"), |lines| seen(lines).len() > known);
+            known = seen(lines).len();
+        }
+        assert_eq!(seen(lines), BTreeSet::from_iter(0..count), "{name} has {reader}");
     }
     for group in ["group", "copier"] {
         nodes.shows(1, &format!("/v1/groups/{name}-{group}"), |group| group["lag_records"] == 0).unwrap();
