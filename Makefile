@@ -105,7 +105,7 @@ openapi: setup-python ## Write openapi/openapi.json anew from the handlers, its 
 clients: setup-tools ## Make clients in TypeScript, Python, Go and Java from the contract; they come to target/clients (URL=http://… tries them on a node)
 	@for language in typescript python go java; do openapi/client.sh $$language $(URL) || [ $$? = 75 ] || exit 1; done
 
-docs: setup ## Write the guide's tables anew from the code
+docs: setup ## Write the guide's tables from the code
 	UPDATE=1 $(CARGO) test --locked --workspace --test suite --test embedded tables::
 
 site: ## Build the guide and the other documents into a site with search, and check its links (target/site; REPOSITORY_URL=… links to the sources)

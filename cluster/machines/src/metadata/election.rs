@@ -1,7 +1,8 @@
 //! The rules that give a partition its in-sync replicas and its leader. They follow KIP-966.
 //!
 //! The in-sync replicas and the eligible replicas had all acknowledged records. Only they are elected, unless the
-//! election is unclean. An eligible replica that has restarted is elected only by [evidence](super::evidence).
+//! election is unclean. An eligible replica that has restarted is elected only by
+//! [evidence](tidegate_model::metadata::evidence).
 //!
 //! | election | when | leader |
 //! |---|---|---|
