@@ -141,6 +141,9 @@ fn the_last_of_two_coordinators_returns_no_older_commit() {
         must(&nodes, 1, "PUT", OFFSETS, &json!({"offsets": [{"topic": "t", "partition": 0, "next_offset": next}]}))
     };
     commit(1);
+
+    // Otherwise the controller would give the topic three replicas again.
+    must(&nodes, 1, "POST", "/v1/nodes/1/drain", &Value::Null);
     shift(&nodes, "__consumer_offsets", &[&[3_u8, 2][..]; 50]);
     commit(2);
 

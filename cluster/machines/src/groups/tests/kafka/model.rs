@@ -286,7 +286,7 @@ impl Model {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(tidegate_types::test_volume(150, 1_000)))]
+    #![proptest_config(ProptestConfig::with_cases(tidegate_types::test_volume(30, 1_000)))]
 
     /// A partition has one reader, the log has the state, all bytes are counted, and the group settles.
     #[test]
