@@ -18,8 +18,9 @@ const CURRENT: &str = "metadata/CURRENT";
 /// Names that the message lists.
 const NAMED: usize = 3;
 
-/// Refuses a directory of another format version, one with foreign files, and one that has partitions but no metadata.
-/// An empty or missing directory is accepted. `lost+found`, which file systems create, and empty folders do not count.
+/// Refuses a directory of another or an unknown format version, one with foreign files, and one that has partitions but
+/// no metadata. An empty or missing directory is accepted. `lost+found`, which file systems create, and empty folders
+/// do not count.
 ///
 /// # Errors
 /// [`Error::Directory`].
@@ -28,9 +29,15 @@ pub fn check_place(io: &dyn Io, root: &Path) -> Result<(), Error> {
     check_metadata(io, root)?;
     // If the directory cannot be listed, opening it fails too, with the reason.
     let Ok(entries) = io.list(root) else { return Ok(()) };
-    if has_metadata(io, root) || entries.iter().any(|entry| entry.name == "meta.properties") {
+    if entries.iter().any(|entry| entry.name == "meta.properties") {
         return Ok(());
     }
+    if has_metadata(io, root) {
+        let reason = "it has metadata/ but no meta.properties, so its format version and its node are unknown. \
+                      Nothing was changed.\n  Restore meta.properties from a copy of the directory";
+        return Err(Error::Directory { path: root.to_owned(), reason: reason.to_owned() });
+    }
+
     let has_only = |folder: &str, files: &[&str]| {
         io.list(&root.join(folder)).is_ok_and(|entries| entries.iter().all(|it| files.contains(&it.name.as_str())))
     };
@@ -133,7 +140,12 @@ mod tests {
             (&[".lock", "journal/checkpoint"], &["journal"], None),
             (&["journal/monday.txt"], &["journal"], Some("it holds journal.\n")),
             (&[".lock", "meta.properties", "notes.txt"], &[], None),
-            (&["metadata/CURRENT", "orders-0/partition.metadata"], &["metadata", "orders-0"], None),
+            (
+                &["metadata/CURRENT", "orders-0/partition.metadata"],
+                &["metadata", "orders-0"],
+                Some("no meta.properties"),
+            ),
+            (&["meta.properties", "metadata/CURRENT", "orders-0/partition.metadata"], &["metadata", "orders-0"], None),
             (&["notes.txt"], &["lost+found"], Some("it holds notes.txt.\n")),
             (&["a/1", "b", "c", "d/2", "e"], &["a", "d"], Some("it holds a, b, c and 2 more.\n")),
             // A folder that only looks like a partition.
