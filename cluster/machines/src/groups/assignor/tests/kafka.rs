@@ -71,7 +71,7 @@ fn as_good_as_kafka_is() {
     let mut java = Command::new("java")
         .arg("-cp")
         .arg(Path::new(&home).join("libs/*"))
-        .arg(root.join("../tests/oracle/KafkaAssignors.java"))
+        .arg(root.join("../../tests/oracle/KafkaAssignors.java"))
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
