@@ -53,6 +53,13 @@ impl Nodes {
         Ok(nodes)
     }
 
+    /// Gives the nodes sessions of 10 s, for tests in which no running node may be fenced, however busy the machine is.
+    /// A killed node is still fenced at once, because it refuses connections.
+    pub fn with_long_sessions(mut self) -> Self {
+        self.set_all("broker.session.timeout.ms", "10000");
+        self
+    }
+
     /// Puts a relay between each two nodes, so that they can be cut off. Call this before they start.
     pub fn with_links(mut self) -> anyhow::Result<Self> {
         let ids: Vec<_> = self.configs.keys().copied().collect();

@@ -1,7 +1,7 @@
 //! Each request gets the same answer from a leader, a follower, and a node without a replica.
 
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use tidegate_tests::campaigns::failover::load;
@@ -123,11 +123,17 @@ fn every_endpoint_is_answered_by_every_node() {
                 let request = Request::new(words[0], words[1]);
                 let request = if words[2] == "-" { request } else { request.body(words[2]) };
                 let headers = words[3..].iter().filter_map(|header| header.split_once(':'));
+                let request = headers.fold(request, |request, (name, value)| request.header(name, value));
+                let is_overview = words[0] == "GET" && words[1].matches('/').count() <= 3;
+                let send = || {
+                    let begun = Instant::now();
+                    let answer = request.send(nodes.at.client(node)).unwrap();
+                    // After a second, an overview leaves out what a leader has not reported.
+                    (!is_overview || begun.elapsed() < Duration::from_secs(1)).then_some(answer)
+                };
+
                 next_move();
-                let answer = headers
-                    .fold(request, |request, (name, value)| request.header(name, value))
-                    .send(nodes.at.client(node))
-                    .unwrap();
+                let answer = nodes.until(&line, send).unwrap();
                 if answer.status.to_string() != expected[..3] || !answer.text().contains(expected[3..].trim()) {
                     wrong.push(format!("node {node}: {line}\n  {} {}", answer.status, answer.text()));
                 }

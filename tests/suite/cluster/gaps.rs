@@ -15,7 +15,7 @@ use crate::live::history::{remove_a_tombstone, table_config, until_removed, with
 /// a replica.
 #[test]
 fn all_nodes_know_of_a_removed_tombstone() {
-    let mut nodes = Nodes::new(3).unwrap();
+    let mut nodes = Nodes::new(3).unwrap().with_long_sessions();
     nodes.set(1, "log.cleaner.backoff.ms", "20").start_all().unwrap();
     place(&nodes, "t", &[&[1]], &table_config());
     let caller = |node| Caller::anonymous(nodes.at.client(node));
@@ -34,7 +34,7 @@ fn all_nodes_know_of_a_removed_tombstone() {
 /// node 1.
 #[test]
 fn no_replica_has_a_value_whose_tombstone_is_removed() {
-    let mut nodes = Nodes::new(3).unwrap();
+    let mut nodes = Nodes::new(3).unwrap().with_long_sessions();
     nodes.set(1, "log.cleaner.backoff.ms", "20").set(2, "log.cleaner.backoff.ms", "3600000").start_all().unwrap();
     let mut config = table_config();
     config["min.insync.replicas"] = json!("1");
@@ -81,7 +81,7 @@ fn no_replica_has_a_value_whose_tombstone_is_removed() {
 /// Node 2 has compacted the tombstone, so it has no deleted value.
 #[test]
 fn a_replica_that_has_compacted_is_not_copied_anew() {
-    let mut nodes = Nodes::new(3).unwrap();
+    let mut nodes = Nodes::new(3).unwrap().with_long_sessions();
     nodes.set_all("log.cleaner.backoff.ms", "20").start_all().unwrap();
     place(&nodes, "t", &[&[1, 2]], &table_config());
     let leader = Caller::anonymous(nodes.at.client(1));

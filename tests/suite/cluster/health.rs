@@ -267,7 +267,8 @@ fn health_names_silent_nodes_and_a_missing_controller() {
     let mut nodes = Nodes::running(3).unwrap();
     [2, 3].into_iter().for_each(|node| nodes.signal(node, Signal::STOP).unwrap());
     fault(&nodes, 1, "no-controller");
-    assert_eq!(fault(&nodes, 1, "node-silent")["detail"], "it gets no answer from nodes 2, 3");
+    let names_both = || fault(&nodes, 1, "node-silent")["detail"] == "it gets no answer from nodes 2, 3";
+    nodes.until("health names both nodes", || names_both().then_some(())).unwrap();
     nodes.kill_all().unwrap();
 }
 

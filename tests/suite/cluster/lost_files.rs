@@ -37,9 +37,9 @@ fn change_last_epoch(nodes: &Nodes, node: u8, topic: &str, change: impl FnOnce(u
 #[test]
 fn wrong_epochs_of_a_leader_make_no_replicas_differ() {
     const TOPICS: [&str; 3] = ["late", "early", "lost"];
-    let mut nodes = Nodes::new(3).unwrap();
-    // Node 1 takes records for this long without the others.
-    nodes.set_all("broker.session.timeout.ms", "4000").start_all().unwrap();
+    // Node 1 takes records without the others until its session ends.
+    let mut nodes = Nodes::new(3).unwrap().with_long_sessions();
+    nodes.start_all().unwrap();
     for topic in TOPICS {
         place(&nodes, topic, &[&[1, 2, 3]], &json!({}));
         (0..2).for_each(|n| write(&nodes, 1, topic, &json!(n)));

@@ -83,6 +83,7 @@ fn moves_are_planned_by_any_node() {
 #[test]
 fn leaders_move_and_return() {
     let mut nodes = Nodes::running(3).unwrap();
+    must(&nodes, 1, "PATCH", "/v1/cluster/config", &json!({"config": {"auto.leader.rebalance.enable": "false"}}));
     topic_on(&nodes, &[3, 2, 1]);
     write(&nodes, 1, "t", &json!(1));
     nodes.signal(3, Signal::TERM).unwrap();
@@ -109,7 +110,7 @@ fn leaders_move_and_return() {
         1,
         "PATCH",
         "/v1/cluster/config",
-        &json!({"config": {"leader.imbalance.check.interval.seconds": "1"}}),
+        &json!({"config": {"auto.leader.rebalance.enable": "true", "leader.imbalance.check.interval.seconds": "1"}}),
     );
     assert_eq!(command(&nodes, 1, "node undrain 3").0, 0);
     has(&nodes, 1, Some(3), &[3, 1]);

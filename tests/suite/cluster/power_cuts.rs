@@ -99,7 +99,7 @@ fn followers_have_synced_what_is_acknowledged() {
     for value in &written {
         super::write(&nodes, 1, "t", value);
     }
-    let leader = load::leader(nodes.at, 1, "t", 0).unwrap();
+    let leader = nodes.until("a leader", || load::leader(nodes.at, 1, "t", 0)).unwrap();
     cut_power(&mut nodes, &mut disks);
     nodes.kill(leader).unwrap();
     assert_eq!(super::values(&nodes, leader % 3 + 1, "t"), written);

@@ -88,7 +88,7 @@ fn a_rebalance_that_cannot_end_says_why() {
         let running = nodes.shows(1, "/v1/reassignments", |list| list["items"][0]["state"] == "running").unwrap();
         let id = &running["items"][0]["reassignment_id"];
         let cancel = format!("partition move cancel {id}");
-        let (_, said) = command(&nodes, 1, "cluster rebalance --throttle 1GiB --timeout 1s");
+        let (_, said) = after_its_first_step(&nodes, "cluster rebalance --throttle 1GiB --timeout 1s");
         let size = |stats: &Value| stats["nodes"][3]["size_bytes"].as_u64().unwrap_or(0);
         let copied = size(&nodes.shows(1, "/v1/stats/cluster", |stats| size(stats) > 0).unwrap());
         says(&nodes, 1, &cancel, 0, "");
@@ -102,6 +102,13 @@ fn a_rebalance_that_cannot_end_says_why() {
     says(&nodes, 1, "node decommission 4 --timeout 5s", 1, "no leader");
 }
 
+/// Repeats a rebalance with a short timeout until it has got far enough to report what is left. A repetition continues
+/// the moves.
+fn after_its_first_step(nodes: &Nodes, line: &str) -> (i32, String) {
+    let run = || Some(command(nodes, 1, line)).filter(|(_, said)| said.contains("left to move"));
+    nodes.until("the command says what is left to move", run).unwrap()
+}
+
 /// The earlier moves wait for the dead node, so the command replaces them.
 #[test]
 fn a_target_that_has_died_is_decommissioned() {
@@ -112,7 +119,7 @@ fn a_target_that_has_died_is_decommissioned() {
         must(&nodes, 1, "POST", "/v1/topics/t/records", &records);
     }
     nodes.set(4, "process.roles", "broker").start_all().unwrap();
-    says(&nodes, 1, "cluster rebalance --throttle 1KiB --timeout 1s", 5, "left to move");
+    assert_eq!(after_its_first_step(&nodes, "cluster rebalance --throttle 1KiB --timeout 1s").0, 5);
     nodes.kill(4).unwrap();
     nodes.shows(1, "/v1/nodes/4", |node| node["state"] == "fenced").unwrap();
     says(&nodes, 1, "node decommission 4 --timeout 40s", 0, "removed node 4");

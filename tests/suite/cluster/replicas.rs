@@ -21,7 +21,7 @@ fn followers_get_files_and_serve_their_rack() {
     must(&nodes, 1, "PUT", "/v1/topics/t", &json!({"partitions": 1}));
     write(&nodes, 1, "t", &json!("small"));
     write(&nodes, 1, "t", &json!("x".repeat(100_000)));
-    let leader = load::leader(nodes.at, 1, "t", 0).unwrap();
+    let leader = nodes.until("a leader", || load::leader(nodes.at, 1, "t", 0)).unwrap();
     let sent = |path| value_of(&nodes, leader, &format!("tidegate_replication_sent_bytes_total{{path=\"{path}\"}}"));
     assert!(
         sent("sendfile") > 200_000.0 && (1.0..10_000.0).contains(&sent("copy")),
@@ -59,7 +59,7 @@ fn readiness_and_lag_follow_the_replicas() {
     let controller = nodes.start_all().unwrap();
     must(&nodes, 1, "PUT", "/v1/topics/t", &json!({"partitions": 1}));
     write(&nodes, 1, "t", &json!(1));
-    let leader = load::leader(nodes.at, 1, "t", 0).unwrap();
+    let leader = nodes.until("a leader", || load::leader(nodes.at, 1, "t", 0)).unwrap();
     let follower = (1..=3).find(|node| ![leader, controller].contains(node)).unwrap();
     let checks =
         |nodes: &Nodes, target| nodes.at.call(follower, "GET", target, &Value::Null).unwrap().json()["checks"].clone();

@@ -133,7 +133,8 @@ fn slow_is_not_dead() {
 #[test]
 fn an_acknowledgement_waits_for_the_sync_of_each_follower() {
     const DELAY: Duration = Duration::from_millis(700);
-    let nodes = Nodes::running(3).unwrap();
+    let mut nodes = Nodes::new(3).unwrap().with_long_sessions();
+    nodes.start_all().unwrap();
     place(&nodes, "t", &[&[1, 2, 3]], &json!({}));
     write(&nodes, 1, "t", &json!("first"));
     let Some(_slow) = ChangedSyncs::slow(nodes.pid(2), DELAY) else { return };

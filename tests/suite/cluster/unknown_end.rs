@@ -103,7 +103,8 @@ fn wrong_commands(nodes: &Nodes, node: u8, scratch: &Path) -> Vec<String> {
 /// Node 1 forwards to the leader.
 #[test]
 fn a_leader_that_does_not_know_the_end_names_none() {
-    let mut nodes = Nodes::running(3).unwrap();
+    let mut nodes = Nodes::new(3).unwrap().with_long_sessions();
+    nodes.start_all().unwrap();
     let end = fill(&nodes, &[&[3, 2]]);
     lose_leader(&mut nodes);
     elect_forgetful_replica(&nodes);
@@ -150,7 +151,8 @@ fn a_leader_that_does_not_know_the_end_names_none() {
 /// A reader that began after the whole log would get only the later steps of the transaction.
 #[test]
 fn latest_is_before_an_open_transaction() {
-    let mut nodes = Nodes::running(3).unwrap();
+    let mut nodes = Nodes::new(3).unwrap().with_long_sessions();
+    nodes.start_all().unwrap();
     // A stream begins only if one of its partitions has a leader.
     let first = fill(&nodes, &[&[3, 2], &[1, 2]]);
     let begun = must(&nodes, 3, "POST", "/v1/transactions", &json!({"timeout_ms": 60_000}));

@@ -27,7 +27,7 @@ fn a_queue_survives_its_coordinator() {
     assert_eq!([through(2).settle("ack", &records[0]), through(1).settle("nack", &records[1])], ["ok", "ok"]);
 
     let partition = GroupId::new("q").unwrap().partition(16).into();
-    let victim = load::leader(at, 1, "__queue_state", partition).unwrap();
+    let victim = nodes.until("a coordinator", || load::leader(at, 1, "__queue_state", partition)).unwrap();
     let survivor = victim % 3 + 1;
     nodes.kill(victim).unwrap();
     let queue = through(survivor);

@@ -40,7 +40,7 @@ fn nodes_replicate_and_forward() {
     let authority = Authority::new("nodes");
     let mut nodes = running(Nodes::new(3).unwrap(), 3, folder.path(), &authority);
     assert_eq!(nodes.at.call(1, "PUT", "/v1/topics/t", &json!({"partitions": 1})).unwrap().status, 201);
-    let leader = load::leader(nodes.at, 1, "t", 0).unwrap();
+    let leader = nodes.until("a leader", || load::leader(nodes.at, 1, "t", 0)).unwrap();
     let other = leader % 3 + 1;
     let value = "x".repeat(900_000);
     let written =

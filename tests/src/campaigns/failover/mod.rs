@@ -5,7 +5,6 @@ pub mod load;
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use anyhow::Context;
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -78,10 +77,9 @@ fn round(nodes: &mut Nodes, fault: Fault, step: u8, rounds: &mut Rounds) -> anyh
             .map(|node| http::metric(at.client(*node), "tidegate_raft_votes_granted_total"))
             .sum::<Result<f64, _>>()
     };
-    let term =
-        || at.look(others[0], "/v1/cluster/quorum").and_then(|quorum| quorum["term"].as_u64()).context("no term");
+    let term = |nodes: &Nodes| nodes.until("a term", || at.look(others[0], "/v1/cluster/quorum")?["term"].as_u64());
     let votes_before = votes()?;
-    let term_before = term()?;
+    let term_before = term(nodes)?;
     let begun = Instant::now();
     match fault {
         Fault::Kill => nodes.kill(victim)?,
@@ -107,7 +105,7 @@ fn round(nodes: &mut Nodes, fault: Fault, step: u8, rounds: &mut Rounds) -> anyh
     // The node may still show what it knew before the fault.
     nodes.shows(others[0], "/v1/cluster", |cluster| cluster["nodes"][usize::from(victim) - 1]["state"] == "online")?;
     nodes.healthy()?;
-    rounds.terms.push(term()? - term_before);
+    rounds.terms.push(term(nodes)? - term_before);
     rounds.votes += votes()? - votes_before;
     Ok(())
 }

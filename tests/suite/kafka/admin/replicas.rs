@@ -86,7 +86,7 @@ fn any_node_moves_partitions_and_elects_leaders() {
     until("the move is complete", || moving(client).is_empty());
     assert_eq!(elect(client, 2), [0, 3]);
 
-    let partitions = &nodes.at.look(asked, "/v1/topics/t").unwrap()["partitions"];
+    let partitions = &nodes.shows(asked, "/v1/topics/t", |_| true).unwrap()["partitions"];
     assert_eq!([&partitions[0]["replicas"], &partitions[1]["replicas"]], [&json!([b, a]), &json!([b])]);
     assert_eq!(elect(client, 2), [84, 3]);
 }
