@@ -1,5 +1,6 @@
 // The scanner of JSON, compared with JSON.parse.
 
+import { deepStrictEqual } from 'node:assert';
 import { expect, test } from '@playwright/test';
 import { members, parseWithRecords } from '../src/lib/json';
 
@@ -16,7 +17,8 @@ test('members are the parts that JSON.parse finds', { tag: '@quick' }, () => {
       it.name ?? String(index),
       JSON.parse(it.text),
     ]);
-    expect(found).toEqual(Object.entries(whole));
+    // Playwright records each `expect` as a step, which is slow in a loop.
+    deepStrictEqual(found, Object.entries(whole));
   }
 });
 

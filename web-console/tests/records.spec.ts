@@ -79,7 +79,9 @@ test('text, header and expression select records, and the progress is honest', {
   await expectFound(page, matching((it) => it.dest === 'HNL' && it.carrier === 'UA' && it.dep_delay! > 5).length);
   await expect(status(page)).toContainText(`Scanned ${FLIGHT_COUNT.toLocaleString('en')} of`);
 
-  await open(`topics/flights?filter=${encodeURIComponent('value.all(a, value.all(b, value.all(c, a != ""))) && value.none')}`);
+  // Slow enough to be stopped, and far below the time limit for one record.
+  const slow = 'value.all(a, value.all(b, [1, 2, 3].all(c, a != ""))) && value.none';
+  await open(`topics/flights?filter=${encodeURIComponent(slow)}`);
   await expect(status(page)).toContainText('The expression had no result for');
   await button(page, 'Stop').click();
   await expect(status(page)).toContainText('You have stopped the search.');
@@ -224,7 +226,7 @@ test('a copy keeps the headers that are not edited', async ({ page, open, site }
   await expect.poll(() => site.content('dead')).toEqual(['1', '2'].map((retry) => JSON.stringify(record(retry))));
 });
 
-test('a replay that is refused half way goes on with other options', async ({ page, open, site, expected }) => {
+test('a replay that is refused half way goes on with other options', { tag: '@quick' }, async ({ page, open, site, expected }) => {
   expected.push(/404|422/);
   await Promise.all([site.create('wide', 2), site.create('slim', 1)]);
   await site.produce(

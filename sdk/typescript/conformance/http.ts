@@ -33,6 +33,14 @@ export const overHttp: Cases = {
     equal([first?.key, first?.headers], [new Uint8Array([255]), headers]);
   },
 
+  async 'http: a filter also applies after a cursor'(fixture) {
+    const { tg, topic } = await filled(fixture, 2);
+    const options = { filter: 'value in [1, 3]', idleTimeoutMs: 0 };
+    const [first] = await all(tg.follow(topic, { ...options, start: 'earliest' }));
+    for (const number of [2, 3]) await tg.produce(topic, number, { partition: 0 });
+    equal(values(await all(tg.follow(topic, { ...options, cursor: first!.cursor }))), [3]);
+  },
+
   async 'http: a bad record fails alone, and its error is thrown once'(fixture) {
     const { tg, topic } = await filled(fixture, 0);
     for (const number of range(0, 5)) tg.produce(topic, number, { partition: number === 2 ? 7 : 0 });

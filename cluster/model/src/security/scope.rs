@@ -183,6 +183,14 @@ mod tests {
         }
     }
 
+    /// The prefix also matches longer names.
+    #[test]
+    fn a_name_covers_no_prefix() {
+        let name = NamePattern::Name("orders".to_owned());
+        let prefix = NamePattern::Prefix("orders".to_owned());
+        assert!(prefix.covers(&name) && !name.covers(&prefix));
+    }
+
     #[test]
     fn a_minted_token_keeps_the_rules() {
         let writes = Some(rule(prefix("a"), &[("app", "chat")]));
