@@ -76,6 +76,7 @@ test-fast: setup ## Run unit tests without optimisation, which are built sooner 
 	@$(CARGO) test --locked --lib $(if $(CRATE),-p tidegate-$(CRATE),--workspace) -- $(ARGS)
 
 test-suite: setup ## Run tests of the whole system on a node without optimisation (ARGS=cluster::joins)
+	@$(CARGO) build --locked --workspace --bin tidegate
 	@$(CARGO) test --locked --workspace --test suite -- $(ARGS)
 
 test-outside: setup-tools node ## Run what needs large downloads (ARGS="kafka generated-clients examples kafka-suites kafka-clients kafka-shares kafka-engines stream-clients identity-providers autobahn production kubernetes site")
