@@ -124,7 +124,7 @@ test/% faults/% bench/%:
 	@[ "$*" = help ]
 
 test/all: setup-test node ## Test every feature, and list the tests that were skipped (ARGS=a filter)
-	@compgen -G "$(BIN)/deps/suite-*" > /dev/null || echo "test: compiling the tests, once (6 minutes on two slow cores); then they run for about 11" >&2
+	@compgen -G "$(BIN)/deps/suite-*" > /dev/null || echo "test: compiling the tests, once (7 minutes on two slow cores); then they run for 11 to 18" >&2
 	@$(TESTS) $(ARGS)
 
 test/console: node ## Run the console's browser tests (FLIGHTS=path/to/flights.csv.zip for 1,000,000 flights, SCREENSHOTS=folder, ARGS="-g replay")
