@@ -80,7 +80,7 @@ test('text, header and expression select records, and the progress is honest', {
   await expect(status(page)).toContainText(`Scanned ${FLIGHT_COUNT.toLocaleString('en')} of`);
 
   // Slow enough to be stopped, and far below the time limit for one record.
-  const slow = 'value.all(a, value.all(b, [1, 2, 3].all(c, a != ""))) && value.none';
+  const slow = 'value.all(a, value.all(b, a != "")) && value.none';
   await open(`topics/flights?filter=${encodeURIComponent(slow)}`);
   await expect(status(page)).toContainText('The expression had no result for');
   await button(page, 'Stop').click();
