@@ -3,6 +3,9 @@
 //! All calls from one node to another share a session. An [`Exchange`] carries the new calls, and returns the results
 //! that are ready. The leader keeps a fetch until it has something to tell, so idle partitions cost no messages.
 //!
+//! The follower grants credit for batches, so it never has to wait for memory when a response arrives. Results without
+//! batches need no credit.
+//!
 //! A request is JSON. A response has a JSON head, followed by the stored batches of its results.
 
 use std::time::Duration;
@@ -19,8 +22,30 @@ pub(crate) const EXCHANGE_WAIT_MAX: Duration = Duration::from_millis(500);
 /// The most calls in an exchange, and the most results in its response.
 pub(crate) const EXCHANGE_CALLS_MAX: usize = 256;
 
-/// A response gets no more results when its batches have this size, in bytes.
-pub(crate) const EXCHANGE_BYTES_MAX: usize = 8 << 20;
+/// Whom batches are for. Each kind has its own credit and its own part of a response, so that a backlog delays no
+/// acknowledgement, and new records do not keep a replica from catching up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Traffic {
+    /// A replica that has all records below the high watermark.
+    InSync,
+    CatchUp,
+}
+
+impl Traffic {
+    pub(crate) const ALL: [Self; 2] = [Self::InSync, Self::CatchUp];
+
+    /// A response gets no more batches of this kind when they have this size, in bytes.
+    pub(crate) const fn response_bytes_max(self) -> usize {
+        match self {
+            Self::InSync => 8 << 20,
+            Self::CatchUp => 2 << 20,
+        }
+    }
+}
+
+/// A value for each [`Traffic`], in the order of its variants.
+pub(crate) type ByTraffic<T> = [T; Traffic::ALL.len()];
 
 /// One request of a session.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,6 +54,8 @@ pub(crate) struct Exchange {
     /// The new calls, each with a number that its result repeats. A call replaces an earlier one for the same
     /// partition.
     pub(crate) calls: Vec<(u64, ReplicaRequest)>,
+    /// The leader sends batches only while it has sent fewer bytes than this in the whole session.
+    pub(crate) credit: ByTraffic<u64>,
 }
 
 /// A session. A greater one replaces a smaller one with all its calls.
@@ -47,6 +74,8 @@ pub(crate) struct CallResult {
     pub(crate) response: ReplicaResponse,
     /// The size of its batches.
     pub(crate) bytes: usize,
+    /// The credit that they have used.
+    pub(crate) traffic: Traffic,
 }
 
 /// A request to the leader of a partition.

@@ -8,7 +8,7 @@ use crate::partition::Partition;
 use crate::peer::body::{BodyPart, PeerBody};
 use crate::peer::message::{self, PeerError, PeerRequest, PeerResponse, parse};
 use crate::peer::replication::{
-    CallResult, EXCHANGE_BYTES_MAX, EXCHANGE_CALLS_MAX, Exchange, ReplicaCall, ReplicaRequest, ReplicaResponse,
+    ByTraffic, CallResult, EXCHANGE_CALLS_MAX, Exchange, ReplicaCall, ReplicaRequest, ReplicaResponse,
 };
 
 impl PartitionRegistry {
@@ -32,7 +32,7 @@ impl PartitionRegistry {
         if image.nodes.get(&follower).map(|node| node.directory_id) != Some(request.from.store_id) {
             return Err(PeerError::UnknownStore);
         }
-        let Exchange { session, calls } = parse(&request.body)?;
+        let Exchange { session, calls, credit } = parse(&request.body)?;
         if calls.len() > EXCHANGE_CALLS_MAX {
             return Err(PeerError::Malformed(format!("an exchange has at most {EXCHANGE_CALLS_MAX} calls")));
         }
@@ -41,17 +41,19 @@ impl PartitionRegistry {
         }
         let session = self.sessions.get(follower, session).ok_or(PeerError::OldSession)?;
         calls.into_iter().for_each(|(call, request)| session.add(call, request, self.called(&request)));
-        session.wait().await;
+        session.wait(credit).await;
+
         let mut results = Vec::new();
         let mut batches = Vec::new();
-        let mut total = 0;
-        while results.len() < EXCHANGE_CALLS_MAX && total < EXCHANGE_BYTES_MAX {
-            let Some(ready) = session.take() else { break };
+        let mut total = ByTraffic::default();
+        while results.len() < EXCHANGE_CALLS_MAX {
+            let Some(ready) = session.take(total) else { break };
             let (response, stored) = self.respond(&ready).await;
             let bytes = stored.as_ref().map_or(0, |stored| usize::try_from(stored.bytes()).unwrap_or(usize::MAX));
-            results.push(CallResult { call: ready.call, response, bytes });
+            results.push(CallResult { call: ready.call, response, bytes, traffic: ready.traffic });
             batches.extend(stored.filter(|_| bytes > 0).inspect(count_sent));
-            total += bytes;
+            total[ready.traffic as usize] += bytes;
+            session.note_sent(ready.traffic, bytes);
         }
         Ok((results, batches))
     }

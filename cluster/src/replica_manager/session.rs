@@ -13,7 +13,9 @@ use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::partition::{OnlineNode, Partition};
-use crate::peer::replication::{EXCHANGE_WAIT_MAX, ReplicaRequest, ReplicaResponse, SessionId};
+use crate::peer::replication::{
+    ByTraffic, EXCHANGE_WAIT_MAX, ReplicaCall, ReplicaRequest, ReplicaResponse, SessionId, Traffic,
+};
 
 /// The partition of a call.
 pub(super) enum Called {
@@ -31,15 +33,32 @@ pub(super) struct Ready {
     pub(super) request: ReplicaRequest,
     /// `None` if the log has to be read for it.
     pub(super) response: Option<ReplicaResponse>,
+    pub(super) traffic: Traffic,
 }
 
 #[derive(Debug, Default)]
 struct Calls {
     /// The latest call for each partition.
     open: HashMap<PartitionId, OpenCall>,
-    ready: VecDeque<Ready>,
+    /// The calls that have their response. They need no credit.
+    answered: VecDeque<Ready>,
+    unread: ByTraffic<Unread>,
     /// The number of exchanges so far.
     exchanges: u64,
+}
+
+/// The calls of one [`Traffic`] for which the log has to be read.
+#[derive(Debug, Default)]
+struct Unread {
+    calls: VecDeque<Ready>,
+    sent_bytes: u64,
+    credit: u64,
+}
+
+impl Unread {
+    fn can_send(&self) -> bool {
+        !self.calls.is_empty() && self.sent_bytes < self.credit
+    }
 }
 
 #[derive(Debug)]
@@ -92,9 +111,16 @@ impl FetchSession {
             return;
         }
         let task = spawn(async move {
+            let mut traffic = Traffic::CatchUp;
             let response = match partition {
                 Called::Open(partition) => {
-                    partition.wait_for_follower(follower, request.leader_epoch, request.call).await
+                    let response = partition.wait_for_follower(follower, request.leader_epoch, request.call).await;
+                    if let ReplicaCall::Fetch { ends, .. } = request.call
+                        && ends.log_end >= partition.offsets().high_watermark
+                    {
+                        traffic = Traffic::InSync;
+                    }
+                    response
                 }
                 Called::Opening(opened) => {
                     opened.await;
@@ -103,17 +129,27 @@ impl FetchSession {
                 Called::Missing => Some(ReplicaResponse::NotLeading),
             };
             if let Some(session) = session.upgrade() {
-                session.calls.lock().ready.push_back(Ready { call, request, response });
+                let mut calls = session.calls.lock();
+                let queue = match response {
+                    Some(_) => &mut calls.answered,
+                    None => &mut calls.unread[traffic as usize].calls,
+                };
+                queue.push_back(Ready { call, request, response, traffic });
+                drop(calls);
                 session.changes.send_replace(());
             }
         });
         open.insert_entry(OpenCall { call, _task: AbortOnDropHandle::new(task) });
     }
 
-    /// Waits until a call is ready, until the next exchange arrives, or for [`EXCHANGE_WAIT_MAX`].
-    pub(super) async fn wait(&self) {
+    /// Takes the credit of an exchange. Then waits until a result can be sent, until the next exchange arrives, or for
+    /// [`EXCHANGE_WAIT_MAX`].
+    pub(super) async fn wait(&self, credit: ByTraffic<u64>) {
         let number = {
             let mut calls = self.calls.lock();
+            for (unread, credit) in calls.unread.iter_mut().zip(credit) {
+                unread.credit = unread.credit.max(credit);
+            }
             calls.exchanges += 1;
             calls.exchanges
         };
@@ -121,19 +157,76 @@ impl FetchSession {
         let mut changes = self.changes.subscribe();
         let is_over = |(): &()| {
             let calls = self.calls.lock();
-            calls.exchanges != number || !calls.ready.is_empty()
+            calls.exchanges != number || !calls.answered.is_empty() || calls.unread.iter().any(Unread::can_send)
         };
         let _ = timeout(EXCHANGE_WAIT_MAX, changes.wait_for(is_over)).await;
     }
 
-    /// Takes the call that has been ready for the longest time.
-    pub(super) fn take(&self) -> Option<Ready> {
+    /// Counts batches against the credit.
+    pub(super) fn note_sent(&self, traffic: Traffic, bytes: usize) {
+        self.calls.lock().unread[traffic as usize].sent_bytes += bytes as u64;
+    }
+
+    /// Takes the next call for a response that has `bytes` of batches so far.
+    pub(super) fn take(&self, bytes: ByTraffic<usize>) -> Option<Ready> {
         let mut calls = self.calls.lock();
-        let ready = calls.ready.pop_front()?;
+        let fits = |traffic: &Traffic| {
+            bytes[*traffic as usize] < traffic.response_bytes_max() && calls.unread[*traffic as usize].can_send()
+        };
+        // The first batches are for a replica that catches up, because the others can fill each response.
+        let order = match bytes {
+            [0, 0] => [Traffic::CatchUp, Traffic::InSync],
+            _ => Traffic::ALL,
+        };
+        let ready = match order.into_iter().find(fits).filter(|_| calls.answered.is_empty()) {
+            Some(traffic) => calls.unread[traffic as usize].calls.pop_front(),
+            None => calls.answered.pop_front(),
+        }?;
+
         let id = (ready.request.topic, ready.request.partition);
         if calls.open.get(&id).is_some_and(|open| open.call == ready.call) {
             calls.open.remove(&id);
         }
         Some(ready)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tidegate_types::{LeaderEpoch, PartitionIndex, TopicId};
+
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    /// Each kind has a backlog of calls for 1 MiB, and a call without batches has arrived last.
+    #[test]
+    fn each_traffic_has_its_credit_and_its_part_of_a_response() {
+        let request = ReplicaRequest {
+            topic: TopicId::new(uuid::Uuid::nil()),
+            partition: PartitionIndex::new(0),
+            leader_epoch: LeaderEpoch::ZERO,
+            call: ReplicaCall::Producers,
+        };
+        for (credit_mib, expected_mib) in [([0, 0], [0, 0]), ([3, 0], [3, 0]), ([0, 99], [0, 2]), ([99, 99], [8, 2])] {
+            let id = SessionId { online_since: 0, number: 0 };
+            let session = FetchSessions::default().get(NodeId::new(1), id).unwrap();
+            let mut calls = session.calls.lock();
+            for (traffic, mib) in Traffic::ALL.into_iter().zip(credit_mib) {
+                let backlog = (0..20).map(|call| Ready { call, request, response: None, traffic }).collect();
+                calls.unread[traffic as usize] = Unread { calls: backlog, sent_bytes: 0, credit: (mib * MIB) as u64 };
+            }
+            let response = Some(ReplicaResponse::NotLeading);
+            calls.answered.push_back(Ready { call: 20, request, response, traffic: Traffic::CatchUp });
+            drop(calls);
+
+            let mut bytes = ByTraffic::default();
+            assert_eq!(session.take(bytes).unwrap().response, response);
+            while let Some(Ready { traffic, .. }) = session.take(bytes) {
+                bytes[traffic as usize] += MIB;
+                session.note_sent(traffic, MIB);
+            }
+            assert_eq!(bytes.map(|bytes| bytes / MIB), expected_mib, "{credit_mib:?}");
+        }
     }
 }

@@ -2,6 +2,9 @@
 //!
 //! A session has one exchange waiting at the leader. New calls go out in a second one, and the leader then answers the
 //! first. If an exchange fails, results may be lost, so all calls fail and a new session begins.
+//!
+//! A session waits for nothing but its leader. A follower may keep batches while it makes another call, because the
+//! result of that call needs no credit.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -14,23 +17,28 @@ use parking_lot::Mutex;
 use tidegate_model::metadata::image::VersionedImage;
 use tidegate_model::tasks::spawn;
 use tidegate_types::{NodeId, TopicPartition};
-use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
+use tokio::sync::{OwnedMutexGuard, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::admission::{Admission, Permit};
 use crate::peer::Transport;
 use crate::peer::client::{CallError, PeerClient};
 use crate::peer::message::{self, Kind, NodeIdentity, json};
 use crate::peer::replication::{
-    CallResult, EXCHANGE_CALLS_MAX, EXCHANGE_WAIT_MAX, Exchange, ReplicaRequest, ReplicaResponse, SessionId,
+    ByTraffic, CallResult, EXCHANGE_CALLS_MAX, EXCHANGE_WAIT_MAX, Exchange, ReplicaRequest, ReplicaResponse, SessionId,
+    Traffic,
 };
 
 /// The timeout of an exchange.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10).saturating_add(EXCHANGE_WAIT_MAX);
 /// The pause before a new session.
 const SESSION_PAUSE: Duration = Duration::from_millis(50);
-/// The most bytes of a node that are received and not yet written. It is more than the largest batch.
-const RECEIVED_BYTES_MAX: u32 = 64 << 20;
+/// The bytes of a node that are received and not yet written. Each other node gets an equal part as its window, which
+/// its last results may exceed.
+const RECEIVED_BYTES: ByTraffic<usize> = [64 << 20, 32 << 20];
+/// The smallest window.
+const WINDOW_BYTES_MIN: usize = 2 << 20;
 
 /// The session of a call has ended without its result.
 #[derive(Debug, thiserror::Error)]
@@ -43,8 +51,8 @@ pub(super) struct Received {
     pub(super) response: ReplicaResponse,
     /// Stored batches.
     pub(super) batches: Bytes,
-    /// Counts the batches towards the node's limit. Drop it when they are written.
-    pub(super) memory: OwnedSemaphorePermit,
+    /// Counts the batches in the window of their leader. Drop it when they are written.
+    pub(super) memory: Permit,
 }
 
 #[derive(Debug)]
@@ -73,7 +81,48 @@ struct Shared {
     /// This node, with the id of its data directory.
     node: NodeIdentity,
     metadata: watch::Receiver<VersionedImage>,
-    memory: Arc<Semaphore>,
+}
+
+/// The batches of one leader that are not written yet, also those of earlier sessions. The credit bounds them.
+type Unwritten = ByTraffic<Admission>;
+
+/// The follower's state of one session.
+struct Session<'s> {
+    waiting: HashMap<u64, oneshot::Sender<Received>>,
+    received_bytes: ByTraffic<u64>,
+    unwritten: &'s Unwritten,
+}
+
+impl Session<'_> {
+    /// The credit that fills the windows, if this node can have so many `leaders`.
+    fn credit(&self, leaders: usize) -> ByTraffic<u64> {
+        std::array::from_fn(|traffic| {
+            let window = WINDOW_BYTES_MIN.max(RECEIVED_BYTES[traffic] / leaders.max(1));
+            self.received_bytes[traffic] + window.saturating_sub(self.unwritten[traffic].used()) as u64
+        })
+    }
+
+    /// Gives the results of a response to their callers.
+    fn deliver(&mut self, response: &Bytes) -> Result<(), CallError> {
+        let (results, mut rest): (Vec<CallResult>, _) = message::unframe(response)?;
+        if results.is_empty() {
+            // The callers of these have got another role.
+            self.waiting.retain(|_, reply| !reply.is_closed());
+        }
+
+        for CallResult { call, response, bytes, traffic } in results {
+            let memory = self.unwritten[traffic as usize].admit(bytes).ok().filter(|_| bytes <= rest.len());
+            let memory = memory.ok_or_else(|| CallError::Body("a result is longer than the response".to_owned()))?;
+            let batches = rest.split_to(bytes);
+            self.received_bytes[traffic as usize] += bytes as u64;
+
+            if let Some(reply) = self.waiting.remove(&call) {
+                // The caller may have got another role.
+                let _ = reply.send(Received { response, batches, memory });
+            }
+        }
+        Ok(())
+    }
 }
 
 /// The links of a node.
@@ -119,8 +168,7 @@ impl Links {
         node: NodeIdentity,
         metadata: watch::Receiver<VersionedImage>,
     ) -> Arc<Self> {
-        let shared =
-            Shared { transport, node, metadata, memory: Arc::new(Semaphore::new(RECEIVED_BYTES_MAX as usize)) };
+        let shared = Shared { transport, node, metadata };
         Arc::new(Self { shared, links: Mutex::default(), paces: Mutex::default() })
     }
 
@@ -185,6 +233,7 @@ impl Shared {
     /// Runs one session after the other. A node that is not online has none.
     async fn run(mut self, leader: NodeId, mut calls: mpsc::Receiver<Call>) {
         let me = self.node.node_id;
+        let unwritten = Traffic::ALL.map(|_| Admission::new("replicated batches", usize::MAX));
         let mut last_period = None;
         for number in 0.. {
             let online = self
@@ -198,7 +247,7 @@ impl Shared {
                 while calls.try_recv().is_ok() {}
             }
 
-            match self.session(leader, SessionId { online_since, number }, &mut calls).await {
+            match self.session(leader, SessionId { online_since, number }, &unwritten, &mut calls).await {
                 Ok(()) => return,
                 Err(error) => tracing::debug!(%leader, %error, "the replication session has ended"),
             }
@@ -210,10 +259,11 @@ impl Shared {
     async fn session(
         &self,
         leader: NodeId,
-        session: SessionId,
+        id: SessionId,
+        unwritten: &Unwritten,
         inbox: &mut mpsc::Receiver<Call>,
     ) -> Result<(), CallError> {
-        let mut waiting = HashMap::<u64, oneshot::Sender<Received>>::new();
+        let mut session = Session { waiting: HashMap::new(), received_bytes: ByTraffic::default(), unwritten };
         let mut exchanges = FuturesUnordered::new();
         let mut numbers = 0..;
         loop {
@@ -222,45 +272,21 @@ impl Shared {
                 count = inbox.recv_many(&mut new, EXCHANGE_CALLS_MAX), if exchanges.len() < 2 => if count == 0 {
                     return Ok(());
                 },
-                Some(response) = exchanges.next() => self.deliver(&response?, &mut waiting).await?,
+                Some(response) = exchanges.next() => session.deliver(&response?)?,
             }
             let number = |(Call { request, reply }, number): (Call, u64)| {
-                waiting.insert(number, reply);
+                session.waiting.insert(number, reply);
                 (number, request)
             };
             let calls: Vec<_> =
                 new.into_iter().filter(|call| !call.reply.is_closed()).zip(&mut numbers).map(number).collect();
-            if !calls.is_empty() || (exchanges.is_empty() && !waiting.is_empty()) {
+            if !calls.is_empty() || (exchanges.is_empty() && !session.waiting.is_empty()) {
                 let client = self.client(leader)?;
-                let body = json(&Exchange { session, calls });
+                let leaders = self.metadata.borrow().image.nodes.len().saturating_sub(1);
+                let body = json(&Exchange { session: id, calls, credit: session.credit(leaders) });
                 exchanges.push(async move { client.call(Kind::Replicate, body, EXCHANGE_TIMEOUT).await });
             }
         }
-    }
-
-    /// Gives the results of a response to their callers.
-    async fn deliver(
-        &self,
-        response: &Bytes,
-        waiting: &mut HashMap<u64, oneshot::Sender<Received>>,
-    ) -> Result<(), CallError> {
-        let (results, mut rest): (Vec<CallResult>, _) = message::unframe(response)?;
-        if results.is_empty() {
-            // The callers of these have got another role.
-            waiting.retain(|_, reply| !reply.is_closed());
-        }
-        for CallResult { call, response, bytes } in results {
-            let size = u32::try_from(bytes).ok().filter(|size| *size <= RECEIVED_BYTES_MAX && bytes <= rest.len());
-            let size = size.ok_or_else(|| CallError::Body("a result is longer than the response".to_owned()))?;
-            let batches = rest.split_to(bytes);
-            if let (Some(reply), Ok(memory)) =
-                (waiting.remove(&call), Arc::clone(&self.memory).acquire_many_owned(size).await)
-            {
-                // The caller may have got another role.
-                let _ = reply.send(Received { response, batches, memory });
-            }
-        }
-        Ok(())
     }
 
     /// The client for the current address of a node.

@@ -5,6 +5,7 @@ mod coordinator;
 mod failures;
 mod forwarding;
 mod markers;
+mod progress;
 mod throttle;
 mod truncation;
 mod world;
