@@ -9,8 +9,7 @@ use std::time::Duration;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use parking_lot::Mutex;
-use tidegate_cluster::{Gateway, GroupStats, QueueOverview};
-use tidegate_listener::accept::ConnectionLimit;
+use tidegate_cluster::{Gateway, GroupStats, Limit, LimitKind, QueueOverview};
 use tidegate_listener::jwt::Issuers;
 use tidegate_listener::tls::Tls;
 use tidegate_model::security::CredentialFault;
@@ -127,7 +126,7 @@ impl FromRequestParts<Self> for ApiState {
 #[derive(Debug)]
 struct Inner {
     config: ApiConfig,
-    connections: ConnectionLimit,
+    connections: Limit,
     gateway: OnceLock<Gateway>,
     /// What the start waits for, if that is something outside the node.
     waits_for: Mutex<Option<String>>,
@@ -139,7 +138,7 @@ impl ApiState {
     pub fn new(config: ApiConfig) -> Self {
         Self {
             inner: Arc::new(Inner {
-                connections: ConnectionLimit::new(config.limits.connections),
+                connections: Limit::new(LimitKind::Connections, config.limits.connections),
                 config,
                 gateway: OnceLock::new(),
                 waits_for: Mutex::default(),
@@ -150,7 +149,7 @@ impl ApiState {
     }
 
     /// The limit on connections. The node's listeners for other protocols share it.
-    pub fn connection_limit(&self) -> ConnectionLimit {
+    pub fn connection_limit(&self) -> Limit {
         self.inner.connections.clone()
     }
 

@@ -10,7 +10,7 @@ use tidegate_types::topic_config::Durability;
 use tidegate_types::{BatchBuilder, Offset, ProducerStamp, RecordBatch, RecordSet, Timestamp};
 use tokio::sync::oneshot;
 
-use crate::admission::Permit;
+use crate::limits::Permits;
 
 /// When a produce is answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -243,11 +243,11 @@ impl Append {
 pub(crate) struct AppendReply {
     pub(crate) acks: Acks,
     result: oneshot::Sender<AppendResult>,
-    _admitted: Vec<Permit>,
+    _admitted: Permits,
 }
 
 impl AppendReply {
-    pub(crate) fn new(acks: Acks, admitted: Vec<Permit>) -> (Self, oneshot::Receiver<AppendResult>) {
+    pub(crate) fn new(acks: Acks, admitted: Permits) -> (Self, oneshot::Receiver<AppendResult>) {
         let (sender, result) = oneshot::channel();
         (Self { acks, result: sender, _admitted: admitted }, result)
     }

@@ -19,7 +19,7 @@ use tidegate_model::security::revision::Revision;
 use tidegate_types::Clock;
 use tokio::sync::watch;
 
-use crate::pools::Shares;
+use crate::limits::Shares;
 
 /// What a check needs of the node.
 #[derive(Debug, Clone, Copy)]

@@ -5,7 +5,6 @@
 //!
 //! The modules are layers, and each uses only lower ones. `docs/ARCHITECTURE.md` lists them in their order.
 
-pub mod admission;
 pub mod append;
 pub mod broker;
 pub mod caller;
@@ -19,10 +18,10 @@ pub mod fetch_wait;
 pub mod forward;
 pub mod gateway;
 pub mod idempotence;
+pub mod limits;
 mod markers;
 pub mod partition;
 pub mod peer;
-pub mod pools;
 pub mod rates;
 pub mod replica_manager;
 pub mod reports;
@@ -32,7 +31,6 @@ pub mod subscription;
 
 pub use tidegate_storage::Isolation;
 
-pub use admission::{Admission, Permit};
 pub use append::{Acks, AppendReceipt, DuplicateStatus};
 pub use broker::{Broker, BrokerParts};
 pub use config::{
@@ -56,8 +54,8 @@ pub use gateway::{
     ShareHeartbeat, StallReport, Timing, Unsent,
 };
 pub use idempotence::ProducerIdentity;
+pub use limits::{Limit, LimitKind, LimitStatus, Permit, Permits};
 pub use partition::RoleChange;
-pub use pools::Pool;
 pub use rates::{GroupPace, Rates, SAMPLE_INTERVAL, TopicReaders};
 pub use replica_manager::RoleChanges;
 pub use stored::FileRanges;

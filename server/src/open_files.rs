@@ -1,13 +1,13 @@
-//! Raises the limit of open files, and shares it between partitions and connections.
+//! Raises the limit of open files, and divides it among its uses.
 //!
-//! A partition keeps its active segment open, a connection its socket. Each kind gets a share of the limit. Otherwise
-//! many partitions could leave no file for a connection, and many connections none for a new segment.
+//! A partition keeps its active segment open, a connection its socket, and a response the segments that it sends. Each
+//! use gets its own part of the limit. Otherwise any of them could leave no file for a new segment or a health check.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tidegate_types::Limits;
 
-/// Files for other purposes: the metadata store (64), segments that are read or compacted, checkpoints.
-const OWN: usize = 256;
+/// Files for other purposes: the metadata store (64), the cache of sealed segments (256), other nodes, checkpoints.
+const OWN: usize = 384;
 /// The number that some systems (macOS) allow although they report no limit.
 const UNREPORTED_MAX: u64 = 10_240;
 
@@ -28,13 +28,17 @@ pub(crate) fn raise() -> Option<u64> {
     current
 }
 
-/// `limits` with `connections` and `partitions` reduced to what `open_files` allows. Connections get half, and what a
-/// low limit of partitions leaves of the other half.
+/// `limits` reduced to what `open_files` allows. Responses and pushes get a sixteenth each. Connections get half of the
+/// rest, and what a low limit of partitions leaves of the other half.
 pub(crate) fn share(limits: &Limits, open_files: Option<u64>) -> Limits {
     let mut shared = limits.clone();
     if let Some(open_files) = open_files {
         let open_files = usize::try_from(open_files).unwrap_or(usize::MAX);
         let free = open_files - OWN.min(open_files / 4);
+        shared.response_files = limits.response_files.min(free / 16);
+        shared.push_connections = limits.push_connections.min(free / 16);
+
+        let free = free - shared.response_files - shared.push_connections;
         shared.connections = limits.connections.min((free / 2).max(free.saturating_sub(limits.partitions))).max(1);
         shared.partitions = limits.partitions.min(free - free.min(shared.connections)).max(1);
     }
@@ -49,19 +53,22 @@ mod tests {
     #[test]
     fn shares() {
         let few_partitions = share(&Limits { partitions: 744, ..Limits::default() }, Some(20_000));
-        assert_eq!((few_partitions.connections, few_partitions.partitions), (19_000, 744));
+        assert_eq!((few_partitions.connections, few_partitions.partitions), (16_420, 744));
         let of = |open_files: u64, connections: usize| {
             let shared = share(&Limits { connections, ..Limits::default() }, Some(open_files));
             (shared.connections, shared.partitions)
         };
-        assert_eq!(of(1_024, 20_000), (384, 384));
-        assert_eq!(of(1_024, 100), (100, 668));
-        assert_eq!(of(20_000, 20_000), (9_872, 9_872));
-        assert_eq!(of(524_288, 20_000), (20_000, 504_032));
+        assert_eq!(of(1_024, 20_000), (336, 336));
+        assert_eq!(of(1_024, 100), (100, 572));
+        assert_eq!(of(20_000, 20_000), (8_582, 8_582));
+        assert_eq!(of(524_288, 20_000), (20_000, 487_520));
         for open_files in 4..3_000 {
-            let (connections, partitions) = of(open_files, 20_000);
+            let Limits { connections, partitions, response_files, push_connections, .. } =
+                share(&Limits::default(), Some(open_files));
             assert!(
-                connections > 0 && partitions > 0 && (connections + partitions) as u64 <= open_files,
+                connections > 0
+                    && partitions > 0
+                    && (connections + partitions + response_files + push_connections) as u64 <= open_files,
                 "{open_files}"
             );
         }

@@ -53,7 +53,7 @@ pub struct Limits {
     pub head_timeout_ms: u64,
     /// Milliseconds without any bytes of a request body.
     pub body_idle_timeout_ms: u64,
-    /// Bytes of all requests in progress. Further requests get a 503 `overloaded`.
+    /// Bytes of all requests in progress, and again of all responses. Further requests get a 503 `overloaded`.
     pub in_flight_bytes: usize,
     /// Bytes that wait for one partition.
     pub partition_in_flight_bytes: usize,
@@ -69,6 +69,10 @@ pub struct Limits {
     pub connections: usize,
     /// Partitions of the node. Each keeps a file open.
     pub partitions: usize,
+    /// Files of sealed segments that responses keep open.
+    pub response_files: usize,
+    /// Connections to the endpoints of queues.
+    pub push_connections: usize,
 }
 
 impl Default for Limits {
@@ -91,6 +95,8 @@ impl Default for Limits {
             produce_timeout_ms: 120_000,
             connections: 20_000,
             partitions: 1_000_000,
+            response_files: 8_192,
+            push_connections: 8_192,
         }
     }
 }

@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use tidegate_cluster::Gateway;
-use tidegate_listener::accept::ConnectionLimit;
+use tidegate_cluster::{Gateway, Limit};
 use tidegate_listener::jwt::Issuers;
 use tidegate_listener::tls::Tls;
 use tidegate_types::limits::Limits;
@@ -32,8 +31,8 @@ pub struct KafkaConfig {
     /// The node's address for HTTP. The log names it when a client has mistaken the port.
     pub http_address: String,
     /// The limit on connections, which the listener for HTTP shares.
-    pub connections: ConnectionLimit,
-    /// `body_bytes` limits a frame.
+    pub connections: Limit,
+    /// `body_bytes` limits a frame, unless it is a produce.
     pub limits: Limits,
     /// How long requests may take to finish when the node stops.
     pub drain_timeout: Duration,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use kafka_protocol::protocol::StrBytes;
 use rangemap::RangeMap;
-use tidegate_cluster::{Error, Gateway, Permit, Pool};
+use tidegate_cluster::{Error, Gateway, LimitKind, Permit};
 use tidegate_model::queues::{Address, QueueDefinition, Receipt, SourceIndex};
 use tidegate_types::Offset;
 use tokio::time::Instant;
@@ -99,7 +99,7 @@ impl ShareSession {
 
         self.memory = None;
         self.memory =
-            Some(caller.pool(Pool::Subscriptions).admit((self.partitions.len() + self.ranges()) * ENTRY_BYTES)?);
+            Some(caller.limit(LimitKind::Subscriptions).admit((self.partitions.len() + self.ranges()) * ENTRY_BYTES)?);
         Ok(())
     }
 

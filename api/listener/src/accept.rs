@@ -14,9 +14,10 @@ use std::time::Duration;
 
 use metrics::{Counter, Gauge};
 use socket2::{SockRef, TcpKeepalive};
+use tidegate_cluster::{Limit, LimitKind, Permit};
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{Notify, watch};
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
@@ -62,22 +63,11 @@ fn listen_at(address: SocketAddr) -> io::Result<TcpListener> {
     socket.listen(BACKLOG)
 }
 
-/// A limit on open connections. Listeners with clones of it share the limit.
-#[derive(Debug, Clone)]
-pub struct ConnectionLimit(Arc<Semaphore>);
-
-impl ConnectionLimit {
-    /// Allows this number of connections at a time.
-    pub fn new(connections: usize) -> Self {
-        Self(Arc::new(Semaphore::new(connections)))
-    }
-}
-
 /// Limits of a listener.
 #[derive(Debug)]
 pub struct ListenerConfig {
-    /// Connections at a time.
-    pub connections: ConnectionLimit,
+    /// Connections at a time. Several listeners can share it.
+    pub connections: Limit,
     /// `None` closes a connection beyond the limit at once.
     pub refusal: Option<Refusal>,
     /// Counts the open connections.
@@ -122,7 +112,7 @@ impl ConnectionGuard {
 
 #[derive(Debug)]
 struct Slot {
-    _permit: OwnedSemaphorePermit,
+    _permit: Permit,
     _token: TaskTrackerToken,
     ended: Arc<Notify>,
     open: Gauge,
@@ -147,8 +137,8 @@ pub async fn run<F: Future<Output = ()> + Send + 'static>(
     let acceptor = Acceptor {
         serve,
         refusal: config.refusal,
-        refusing: Arc::new(Semaphore::new(REFUSING_MAX)),
-        slots: Arc::clone(&config.connections.0),
+        refusing: Limit::new(LimitKind::RefusedConnections, REFUSING_MAX),
+        slots: config.connections.clone(),
         ended: Arc::new(Notify::new()),
         tracker: TaskTracker::new(),
         stages,
@@ -184,8 +174,8 @@ pub async fn run<F: Future<Output = ()> + Send + 'static>(
 struct Acceptor<S> {
     serve: S,
     refusal: Option<Refusal>,
-    refusing: Arc<Semaphore>,
-    slots: Arc<Semaphore>,
+    refusing: Limit,
+    slots: Limit,
     /// Notified when a connection ends, which frees a file handle.
     ended: Arc<Notify>,
     /// Tracks open connections.
@@ -211,9 +201,9 @@ impl<F: Future<Output = ()> + Send + 'static, S: Fn(TcpStream, ConnectionGuard) 
     }
 
     fn begin(&self, stream: TcpStream) {
-        let Ok(permit) = Arc::clone(&self.slots).try_acquire_owned() else {
+        let Ok(permit) = self.slots.admit(1) else {
             self.refused.increment(1);
-            if let Some((refusal, permit)) = self.refusal.zip(Arc::clone(&self.refusing).try_acquire_owned().ok()) {
+            if let Some((refusal, permit)) = self.refusal.zip(self.refusing.admit(1).ok()) {
                 tokio::spawn(refuse(stream, refusal, permit));
             }
             return;
@@ -247,7 +237,7 @@ fn is_of_one_connection(error: &io::Error) -> bool {
 }
 
 /// Writes as much of the refusal as the socket takes at once.
-async fn refuse(mut stream: TcpStream, refusal: Refusal, _permit: OwnedSemaphorePermit) {
+async fn refuse(mut stream: TcpStream, refusal: Refusal, _permit: Permit) {
     let mut first = Vec::with_capacity(REFUSAL_READ_BYTES);
     let _ = tokio::time::timeout(REFUSAL_WAIT, stream.read_buf(&mut first)).await;
 

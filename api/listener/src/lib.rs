@@ -11,12 +11,14 @@
 //! | [`tls`] | settings, handshakes, the subjects of certificates |
 //! | [`sendfile`] | sending parts of files without a copy |
 //! | [`accept`] | accepting connections up to a limit, and ending them at a shutdown |
+//! | [`lookup`] | the addresses of a host |
 //! | [`refusal_log`] | a limited number of warnings about refused clients |
 
 pub mod accept;
 pub mod auth;
 pub mod client;
 pub mod jwt;
+pub mod lookup;
 pub mod refusal_log;
 pub mod sendfile;
 pub mod stream;

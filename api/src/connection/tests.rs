@@ -3,7 +3,8 @@ use axum::http::header::{CONNECTION, UPGRADE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::routing::{get, post};
 use http_body_util::BodyExt;
-use tidegate_listener::accept::{self, ConnectionLimit, ListenerConfig};
+use tidegate_cluster::{Limit, LimitKind};
+use tidegate_listener::accept::{self, ListenerConfig};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
@@ -23,7 +24,7 @@ async fn start(app: Router, idle_timeout: Duration) -> (std::net::SocketAddr, on
         let config = ListenerConfig {
             open: metrics::Gauge::noop(),
             refused: metrics::Counter::noop(),
-            connections: ConnectionLimit::new(1),
+            connections: Limit::new(LimitKind::Connections, 1),
             refusal: Some(refusal),
             linger,
             drain_timeout,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use axum::http::Version;
 use parking_lot::Mutex;
-use tidegate_cluster::{Gateway, LogHandle, LogVersion, Permit, Pool, Work};
+use tidegate_cluster::{Gateway, LimitKind, LogHandle, LogVersion, Permit, Work};
 use tidegate_types::Offset;
 use tokio::sync::OnceCell;
 
@@ -61,7 +61,7 @@ pub(super) struct Source {
 /// the memory that others need for messages of the default size. That does not hold for HTTP/2, where one connection
 /// has many streams.
 pub(crate) fn admit_message(caller: &Gateway, bytes: usize, version: Version) -> Result<Permit, ApiError> {
-    Ok(caller.pool(Pool::Messages).admit(if version < Version::HTTP_2 {
+    Ok(caller.limit(LimitKind::Messages).admit(if version < Version::HTTP_2 {
         bytes.saturating_sub(UNCOUNTED_BYTES)
     } else {
         bytes
@@ -140,7 +140,7 @@ impl Source {
         let is_expensive = self.selection.filter.as_ref().is_some_and(|filter| filter.is_expensive());
         let work = if is_expensive { Work::Unpacking } else { Work::on_batches(&batches) };
         let source = Arc::clone(self);
-        let memory = gateway.in_flight().clone();
+        let memory = gateway.response_memory().clone();
         let encoding = self.log.value_encoding();
         let encode =
             move || Chunk::encode(source.log.id().partition, encoding, batches, start..end, &source.selection, &memory);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use tidegate_cluster::{Admission, LatestOffsets};
+use tidegate_cluster::{LatestOffsets, Limit};
 use tidegate_types::batch::Excerpt;
 use tidegate_types::limits::BATCH_HEADER_BYTES;
 use tidegate_types::{Codec, Encoding, Offset, PartitionIndex, Record, StoredBatch, StoredBatches, Timestamp};
@@ -99,7 +99,7 @@ impl Chunk {
         batches: Bytes,
         offsets: Range<Offset>,
         selection: &Selection,
-        memory: &Admission,
+        memory: &Limit,
     ) -> Result<Self, ApiError> {
         let mut json = match selection.format {
             Format::Json(format) | Format::Line(format) => {
@@ -210,7 +210,7 @@ struct Encoder<'s> {
 
 impl Encoder<'_> {
     /// Returns false if the chunk ends within the batch.
-    fn batch(&mut self, batch: &StoredBatch, memory: &Admission) -> Result<bool, UnpackError> {
+    fn batch(&mut self, batch: &StoredBatch, memory: &Limit) -> Result<bool, UnpackError> {
         let (records, _unpacked) = unpack(batch, memory)?;
         let header = &batch.header;
         let first = self.chunk.entries.len();
@@ -264,6 +264,7 @@ impl Encoder<'_> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use tidegate_cluster::LimitKind;
 
     use super::*;
     use crate::filter::FilterFields;
@@ -298,7 +299,7 @@ mod tests {
             let filter = FilterFields { key: Some("k".to_owned()), ..FilterFields::default() }.compile_with(None, '/').unwrap();
             let selection = Selection { format, filter, only: None };
             let end = Offset::new(log.len() as u64).unwrap();
-            let memory = Admission::new("test", usize::MAX);
+            let memory = Limit::new(LimitKind::Requests, usize::MAX);
             let stored = batch(0, &records).into();
             let partition = PartitionIndex::new(0);
             let offsets = Offset::ZERO..end;

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, ready};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use metrics::Gauge;
-use tidegate_cluster::{Gateway, Permit, Pool, Topic, TopicCursor};
+use tidegate_cluster::{Gateway, LimitKind, Permit, Topic, TopicCursor};
 use tidegate_types::{ErrorCode, Offset, PartitionIndex, TopicId, TopicName};
 
 use super::chunk::{Credit, Format};
@@ -116,9 +116,10 @@ impl Feed {
 
     fn new(reader: Reader, origin: Origin, framing: Framing) -> Result<Self, ApiError> {
         let caller = &reader.options.gateway;
-        let memory = caller.pool(Pool::Subscriptions).admit(0)?;
-        let filter_memory =
-            caller.pool(Pool::Filters).admit(reader.options.filter.as_ref().map_or(0, |filter| filter.memory()))?;
+        let memory = caller.limit(LimitKind::Subscriptions).admit(0)?;
+        let filter_memory = caller
+            .limit(LimitKind::Filters)
+            .admit(reader.options.filter.as_ref().map_or(0, |filter| filter.memory()))?;
 
         let open = metrics::gauge!("tidegate_live_subscriptions");
         open.increment(1.0);

@@ -3,7 +3,7 @@
 //! ```text
 //!   request  ─ id ─ address ─ size of the head ─ host ─ origin ─ CORS preflight ─ standing ─ metadata version
 //!            ─ caller, quota, right ─ route ─ handler
-//!   response ─ audit ─ body of a problem ─ ignored fields ─ compression ─ quota ─ headers ─ metrics, log
+//!   response ─ audit ─ ignored fields ─ memory ─ body of a problem ─ compression ─ quota ─ headers ─ metrics, log
 //! ```
 
 mod access;
@@ -49,6 +49,7 @@ use crate::error::ApiError;
 use crate::headers::{PROBLEM_JSON, REQUEST_ID};
 use crate::produce::hints;
 use crate::request::{ContentCoding, IgnoredFields, accepted_coding};
+use crate::response::counted_body;
 use crate::response::event_stream::{is_from_event_source, reconnect_later};
 use crate::state::ApiState;
 
@@ -139,7 +140,8 @@ impl MiddlewareLayer {
             let is_over_quota = response.status() == StatusCode::TOO_MANY_REQUESTS;
             let has_ignored_fields = response.extensions().get::<IgnoredFields>().is_some();
             if !response.status().is_success() || has_ignored_fields || compress::applies_to(&response) {
-                response = Box::pin(finish_body(response, &context)).await;
+                let caller = access.as_ref().and_then(|access| access.caller.as_ref()).or(config.state.started());
+                response = Box::pin(finish_body(response, &context, caller)).await;
             }
             access.into_iter().for_each(|access| access.finish(&mut response, &context.method, is_over_quota));
             config.finish(context, &mut response);
@@ -348,9 +350,17 @@ impl MiddlewareConfig {
     }
 }
 
-/// Writes the body of a problem, adds ignored fields, and compresses the body.
-async fn finish_body(response: Response, context: &RequestContext) -> Response {
-    let mut response = as_problem(response);
+/// Adds ignored fields, counts the body's memory for `caller`, writes the body of a problem, and compresses the body.
+async fn finish_body(response: Response, context: &RequestContext, caller: Option<&Gateway>) -> Response {
+    let mut response = with_ignored_fields(as_problem(response)).await;
+    // Health, metrics and the console's files have to get through when clients have taken all memory.
+    let is_safe = context.method.is_safe();
+    if let Some(caller) = caller.filter(|_| !is_safe || context.uri.path().starts_with("/v1/"))
+        && let Err(error) = counted_body::count(&mut response, caller, is_safe).await
+    {
+        response = ApiError::from(error).into_response();
+    }
+
     if let Some(error) = response.extensions_mut().remove::<ApiError>() {
         error.log(context.id.to_str().unwrap_or_default(), context.metrics.api());
         if context.is_from_event_source && error.code().is_retryable() {
@@ -360,8 +370,6 @@ async fn finish_body(response: Response, context: &RequestContext) -> Response {
         let path = context.uri.path();
         let error = hints::on_path(error, &context.method, path).with_kafka_rest_fields(path);
         write_problem(&mut response, &error, context);
-    } else {
-        response = with_ignored_fields(response).await;
     }
     if context.method != Method::HEAD && compress::applies_to(&response) {
         response = compress::response(response, context.coding).await;
@@ -420,7 +428,8 @@ async fn with_ignored_fields(mut response: Response) -> Response {
         json.splice(end..end, format!("{comma}\"ignored_fields\":{list}").into_bytes());
     }
     let mut response = Response::from_parts(parts, Body::empty());
-    replace_body(&mut response, Body::from(json));
+    let body = counted_body::replacement(response.extensions_mut(), json);
+    replace_body(&mut response, body);
     response
 }
 

@@ -16,7 +16,8 @@ use hyper_util::server::conn::auto;
 use parking_lot::Mutex;
 use tidegate_cluster::broker::peer_service::PeerService;
 use tidegate_cluster::peer::body::BodyPart;
-use tidegate_listener::accept::{self, ConnectionGuard, ConnectionLimit, ListenerConfig};
+use tidegate_cluster::{Limit, LimitKind};
+use tidegate_listener::accept::{self, ConnectionGuard, ListenerConfig};
 use tidegate_listener::stream::Stream;
 use tidegate_listener::tls::Tls;
 use tokio::net::{TcpListener, TcpStream};
@@ -50,7 +51,7 @@ pub fn serve(
     shutdown: BoxFuture<'static, ()>,
 ) -> BoxFuture<'static, ()> {
     let config = ListenerConfig {
-        connections: ConnectionLimit::new(CONNECTIONS_MAX),
+        connections: Limit::new(LimitKind::Connections, CONNECTIONS_MAX),
         refusal: None,
         open: metrics::Gauge::noop(),
         refused: metrics::counter!("tidegate_peer_refusals_total"),

@@ -19,12 +19,14 @@ use hyper::client::conn::{TrySendError, http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use parking_lot::Mutex;
 use tidegate_cluster::peer::{CallFailure, PeerAddress, Transport, Unreachable};
+use tidegate_cluster::{Limit, LimitKind, Permits};
+use tidegate_listener::lookup::lookup;
 use tidegate_listener::tls::Tls;
 use tidegate_model::tasks::spawn;
 use tidegate_types::NodeId;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 use tokio_util::either::Either;
 
@@ -37,6 +39,8 @@ use super::handshake::{
 const IDLE_CONNECTIONS_MAX: usize = 8;
 /// Connections that are being made to one address.
 const CONNECTING_MAX: usize = 8;
+/// Lookups of one address that are running.
+const LOOKUPS_MAX: usize = 2;
 /// The time for getting the shared connection. It ends before a silent node is fenced, so that a call is known not to
 /// have been sent.
 const SHARED_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -97,7 +101,8 @@ struct IdleConnection {
 struct Pool {
     /// The connection that became idle last is at the end.
     idle: Mutex<Vec<IdleConnection>>,
-    connecting: Arc<Semaphore>,
+    connecting: Limit,
+    lookups: Limit,
     /// Locked while the connection is being made.
     shared: tokio::sync::Mutex<Option<Shared>>,
 }
@@ -169,7 +174,7 @@ impl HttpTransport {
         if let Some(connection) = shared.as_ref().filter(|connection| !connection.is_closed()) {
             return Ok(Connection::Shared(connection.clone()));
         }
-        let connection = Box::pin(open(to, &self.secret, self.tls.as_ref(), true)).await?;
+        let connection = Box::pin(open(to, pool, &self.secret, self.tls.as_ref(), true)).await?;
         if let Connection::Shared(connection) = &connection {
             *shared = Some(connection.clone());
         }
@@ -179,7 +184,9 @@ impl HttpTransport {
     /// Makes a connection. If the caller stops waiting, the connection goes to the pool: on a slow network, a handshake
     /// can take longer than the timeout of a call.
     async fn connect(&self, pool: &Arc<Pool>, to: Target<'_>) -> Result<Connection, Failed> {
-        let permit = Arc::clone(&pool.connecting).acquire_owned().await;
+        let mut permit = Permits::default();
+        permit.wait(&pool.connecting, 1, Instant::now() + HANDSHAKE_TIMEOUT).await.map_err(|_| late())?;
+
         let pool = Arc::clone(pool);
         let secret = self.secret.clone();
         let tls = self.tls.clone();
@@ -188,7 +195,7 @@ impl HttpTransport {
         let address = to.address.to_owned();
         spawn(async move {
             let to = Target { route: &route, address: &address };
-            let result = timeout(HANDSHAKE_TIMEOUT, Box::pin(open(to, &secret, tls.as_ref(), false))).await;
+            let result = timeout(HANDSHAKE_TIMEOUT, Box::pin(open(to, &pool, &secret, tls.as_ref(), false))).await;
             if let Err(Ok(connection)) = sender.send(result.unwrap_or_else(|_| Err(late()))) {
                 pool.put(connection);
             }
@@ -209,7 +216,8 @@ impl HttpTransport {
         let pool = Arc::new(Pool {
             idle: Mutex::default(),
             shared: tokio::sync::Mutex::default(),
-            connecting: Arc::new(Semaphore::new(CONNECTING_MAX)),
+            connecting: Limit::new(LimitKind::PeerConnects, CONNECTING_MAX),
+            lookups: Limit::new(LimitKind::Lookups, LOOKUPS_MAX),
         });
         pools.insert(address.to_owned(), Arc::clone(&pool));
         pool
@@ -246,8 +254,15 @@ impl Pool {
 }
 
 /// Connects, and checks the certificate, the versions and the secret of the other node.
-async fn open(to: Target<'_>, secret: &PeerSecret, tls: Option<&Tls>, is_shared: bool) -> Result<Connection, Failed> {
-    let stream = TcpStream::connect(to.route).await.map_err(|error| match error.kind() {
+async fn open(
+    to: Target<'_>,
+    pool: &Pool,
+    secret: &PeerSecret,
+    tls: Option<&Tls>,
+    is_shared: bool,
+) -> Result<Connection, Failed> {
+    let connected = async { TcpStream::connect(&*lookup(to.route, &pool.lookups).await?).await };
+    let stream = connected.await.map_err(|error| match error.kind() {
         io::ErrorKind::ConnectionRefused => {
             Failed { failure: CallFailure::Refused, reason: "the connection was refused".to_owned() }
         }

@@ -10,14 +10,13 @@ use axum::http::{HeaderMap, HeaderName};
 use reqwest::Url;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::redirect::Policy;
-use tidegate_cluster::Gateway;
-use tidegate_cluster::PushAttempt;
+use tidegate_cluster::{Gateway, Limit, LimitKind, PushAttempt};
+use tidegate_listener::lookup::lookup_host;
 use tidegate_listener::tls::{outgoing, with_causes};
 use tidegate_model::queues::{Push, SigningKey};
 use tidegate_model::tasks::run_blocking;
 use tidegate_types::Timestamp;
 use tidegate_types::cluster_config;
-use tokio::net::lookup_host;
 use tokio::time::{Instant, timeout};
 
 use super::address::{Allowed, Denied, destination};
@@ -29,6 +28,8 @@ const URL_BYTES_MAX: usize = 2_048;
 /// The part of an answer's body that is read, so that its connection can be used again.
 const ANSWER_BYTES_MAX: usize = 64 << 10;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The client closes an unused connection after one or two of these.
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY: HeaderName = HeaderName::from_static("tidegate-retry");
 
@@ -39,14 +40,15 @@ pub(super) struct Guard {
     allowed: Allowed,
     /// The hosts of the cluster that listen on the URL's port.
     listeners: Vec<String>,
+    lookups: Limit,
 }
 
 impl Guard {
-    /// The guard with the present configs and nodes of the cluster.
+    /// The guard with the present configs and nodes of the cluster. Its lookups count for `caller`.
     ///
     /// # Errors
     /// A sentence about an invalid URL.
-    pub(super) fn new(state: &ApiState, node: &Gateway, url: &str) -> Result<Self, String> {
+    pub(super) fn new(state: &ApiState, caller: &Gateway, url: &str) -> Result<Self, String> {
         let url = Some(url).filter(|url| url.len() <= URL_BYTES_MAX).ok_or("it has more than 2048 bytes")?;
         let url = Url::parse(url).map_err(|error| error.to_string())?;
         if !matches!(url.scheme(), "http" | "https") {
@@ -57,7 +59,7 @@ impl Guard {
         }
 
         let config = state.config();
-        let image = node.metadata().image;
+        let image = caller.metadata().image;
         let mut addresses = [config.own_hosts.as_slice(), &config.other_listeners].concat();
         for node in image.nodes.values() {
             let kafka = node.kafka_address.as_ref().map(ToString::to_string);
@@ -72,7 +74,7 @@ impl Guard {
 
         let networks = cluster_config::push_networks(image.config.as_ref());
         let allowed = Allowed { networks, loopback: config.loopback && config.auth.is_none() };
-        Ok(Self { listeners: listeners.collect(), url, allowed })
+        Ok(Self { listeners: listeners.collect(), url, allowed, lookups: caller.limit(LimitKind::Lookups).clone() })
     }
 
     /// The addresses of the host that may be connected to.
@@ -82,12 +84,12 @@ impl Guard {
     pub(super) async fn addresses(&self) -> Result<Vec<SocketAddr>, Box<dyn Error + Send + Sync>> {
         let mut own = Vec::new();
         for host in &self.listeners {
-            let found = timeout(LOOKUP_TIMEOUT, lookup_host((host.as_str(), 0))).await;
+            let found = timeout(LOOKUP_TIMEOUT, lookup_host(host, &self.lookups)).await;
             own.extend(found.into_iter().flatten().flatten().map(|address| destination(address.ip())));
         }
 
         let mut refusal = Denied::Never;
-        let mut found = Vec::from_iter(lookup_host((host_of(&self.url), 0)).await?);
+        let mut found = lookup_host(host_of(&self.url), &self.lookups).await?;
         found.retain(|address| self.check(address.ip(), &own).map_err(|denied| refusal = denied).is_ok());
         if found.is_empty() { Err(refusal.into()) } else { Ok(found) }
     }
@@ -147,6 +149,7 @@ impl Endpoint {
             .tls_backend_preconfigured(tls)
             .connect_timeout(CONNECT_TIMEOUT.min(time / 2))
             .timeout(time)
+            .pool_idle_timeout(IDLE_TIMEOUT)
             .user_agent(concat!("tidegate/", env!("CARGO_PKG_VERSION")));
         Ok(Self { guard, http: http.build().map_err(|error| with_causes(&error))? })
     }

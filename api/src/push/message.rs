@@ -7,7 +7,7 @@ use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use bytes::Bytes;
 use ring::{digest, hmac};
 use serde_json::json;
-use tidegate_cluster::{Admission, Error, Job};
+use tidegate_cluster::{Error, Job, Limit};
 use tidegate_model::queues::{PushFormat, QueueDefinition, SigningKey};
 use tidegate_types::Timestamp;
 use uuid::Uuid;
@@ -43,7 +43,7 @@ impl Message {
         jobs: &[Job],
         now: Timestamp,
         format: ValueFormat,
-        memory: &Admission,
+        memory: &Limit,
     ) -> Result<Self, Error> {
         let id = id_of(jobs);
         let is_raw = queue.settings.push.as_ref().is_some_and(|push| push.format == PushFormat::Raw);

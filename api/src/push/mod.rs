@@ -4,10 +4,12 @@
 //! | file | subject |
 //! |---|---|
 //! | [`pusher`] | the worker |
-//! | [`endpoint`], [`message`] | its connections; the body and the signature of a request |
+//! | [`endpoint`], [`connections`] | its connections, and their limit |
+//! | [`message`] | the body and the signature of a request |
 //! | [`flow`], [`address`] | the pure rules: what an answer does, and which addresses are allowed |
 
 mod address;
+mod connections;
 mod endpoint;
 mod flow;
 mod message;
@@ -17,8 +19,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use tidegate_cluster::Gateway;
-use tidegate_cluster::PushAttempt;
+use tidegate_cluster::{Gateway, LimitKind, PushAttempt};
 use tidegate_model::queues::QueueDefinition;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -59,7 +60,7 @@ pub fn run_pushes(state: ApiState, node: Gateway, stop: CancellationToken) -> Bo
 /// # Errors
 /// 422 `validation-failed`.
 pub async fn check_url(state: &ApiState, url: &str) -> Result<(), ApiError> {
-    let guard = Guard::new(state, state.node()?, url).map_err(|detail| refused("invalid-url", &detail))?;
+    let guard = Guard::new(state, state.gateway()?, url).map_err(|detail| refused("invalid-url", &detail))?;
     match timeout(LOOKUP_WAIT, guard.addresses()).await {
         Ok(Err(error)) if error.is::<Denied>() => Err(refused("address-denied", &error.to_string())),
         _ => Ok(()),
@@ -69,12 +70,15 @@ pub async fn check_url(state: &ApiState, url: &str) -> Result<(), ApiError> {
 /// Sends a request without records to the endpoint of a queue.
 ///
 /// # Errors
-/// 422 `validation-failed` if the queue has none, or may not push to it.
+/// 422 `validation-failed` if the queue has none, or may not push to it. 503 `overloaded` without a connection.
 pub async fn send_test(state: &ApiState, queue: &QueueDefinition) -> Result<PushAttempt, ApiError> {
     let push =
         queue.settings.push.as_ref().ok_or_else(|| ApiError::invalid("", "no-push", "the queue does not push"))?;
+    let caller = state.gateway()?;
+    let _connection = caller.limit(LimitKind::PushConnections).admit(1)?;
+
     let node = state.node()?;
-    let endpoint = async { Endpoint::new(Guard::new(state, node, &push.url)?, push).await }.await;
+    let endpoint = async { Endpoint::new(Guard::new(state, caller, &push.url)?, push).await }.await;
     let endpoint = endpoint.map_err(|detail| refused("address-denied", &detail))?;
 
     let (_, attempt) = endpoint.send(node, Message::test(queue, node.now()), &queue.signing_keys).await;

@@ -7,13 +7,14 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, OptionFuture};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
-use tidegate_cluster::{Error, Gateway, Job, ReceiveRequest, Received, Settle, StallReport};
+use tidegate_cluster::{Error, Gateway, Job, Limit, LimitKind, Permit, ReceiveRequest, Received, Settle, StallReport};
 use tidegate_cluster::{PushAttempt, PushStatus, StallCause};
 use tidegate_model::queues::{Push, QueueDefinition};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::connections::Connections;
 use super::endpoint::{Endpoint, Guard};
 use super::flow::{Answer, Flow};
 use super::message::Message;
@@ -41,6 +42,9 @@ pub(super) struct Pusher {
     /// `None` while the URL is denied.
     endpoint: Option<Endpoint>,
     flow: Flow,
+    connections: Connections,
+    /// The queue's own share of the memory for pushes.
+    memory: Limit,
     requests: JoinSet<Sent>,
     settling: FuturesUnordered<BoxFuture<'static, ()>>,
     attempts: VecDeque<PushAttempt>,
@@ -55,13 +59,17 @@ struct Sent {
     jobs: Vec<Job>,
     answer: Answer,
     attempt: PushAttempt,
+    connection: Permit,
 }
 
 impl Pusher {
     pub(super) fn new(state: ApiState, node: Gateway, queue: Arc<QueueDefinition>, push: Push) -> Self {
+        let runner = node.acting_for(&queue);
         Self {
             state,
-            runner: node.acting_for(&queue),
+            connections: Connections::new(runner.limit(LimitKind::PushConnections)),
+            memory: runner.limit(LimitKind::Pushes).share(),
+            runner,
             node,
             queue,
             endpoint: None,
@@ -85,7 +93,11 @@ impl Pusher {
             let now = Instant::now();
             if receiving.is_none() && self.endpoint.is_some() && self.error.as_ref().is_none_or(|(_, end)| *end <= now)
             {
-                receiving = self.receive(self.flow.room(now));
+                let available = self.connections.available();
+                if available == 0 && self.requests.is_empty() {
+                    self.fail("other queues have all connections that the node, or the owner, may have".to_owned());
+                }
+                receiving = self.receive(self.flow.room(now).min(available));
             }
             tokio::select! {
                 () = stop.cancelled() => break,
@@ -122,6 +134,7 @@ impl Pusher {
             lease_ms: Some(self.push.timeout_ms + LEASE_MARGIN_MS),
             max_wait: RECEIVE_WAIT,
             isolates_failures: is_batched,
+            memory: Some(self.memory.clone()),
             ..ReceiveRequest::new("push")
         };
         if let Some(max_records) = self.flow.probe_choice() {
@@ -152,11 +165,11 @@ impl Pusher {
         let memory = Arc::new(memory);
         while let Some(endpoint) = self.endpoint.clone().filter(|_| is_current && !jobs.is_empty())
             && self.flow.room(Instant::now()) > 0
+            && let Some(connection) = self.connections.take()
         {
             let count = jobs.len().min(self.push.max_records as usize);
-            let Ok(message) =
-                Message::of(&self.queue, &jobs[..count], self.node.now(), format, self.runner.in_flight())
-            else {
+            let Ok(message) = Message::of(&self.queue, &jobs[..count], self.node.now(), format, &self.memory) else {
+                self.connections.put_back(connection, Instant::now());
                 self.fail("the node has no memory for the next request".to_owned());
                 break;
             };
@@ -169,7 +182,7 @@ impl Pusher {
             self.requests.spawn(async move {
                 let (answer, attempt) = endpoint.send(&node, message, &queue.signing_keys).await;
                 drop(memory);
-                Sent { jobs, answer, attempt }
+                Sent { jobs, answer, attempt, connection }
             });
         }
         self.node.give_back(&queue, jobs.iter().map(|job| job.delivery.receipt));
@@ -179,7 +192,8 @@ impl Pusher {
         self.error = Some((detail, Instant::now() + TICK));
     }
 
-    fn end(&mut self, Sent { jobs, answer, attempt }: Sent) {
+    fn end(&mut self, Sent { jobs, answer, attempt, connection }: Sent) {
+        self.connections.put_back(connection, Instant::now());
         metrics::counter!("tidegate_queue_pushes_total", "outcome" => answer.outcome()).increment(1);
         let ids = Vec::from_iter(jobs.iter().map(|job| job.record.id.as_str()));
         let verdicts = self.flow.end(&ids, answer, Instant::now());
@@ -202,7 +216,9 @@ impl Pusher {
 
     /// Follows the cluster's configs, and tells the coordinator how the pushes fare.
     async fn tick(&mut self) {
-        let guard = Guard::new(&self.state, &self.node, &self.push.url);
+        self.connections.expire(Instant::now());
+
+        let guard = Guard::new(&self.state, &self.runner, &self.push.url);
         if self.endpoint.as_ref().is_none_or(|endpoint| guard.as_ref() != Ok(&*endpoint.guard)) {
             let endpoint = async { Endpoint::new(guard?, &self.push).await }.await;
             self.error = None;

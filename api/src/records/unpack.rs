@@ -1,7 +1,7 @@
 //! Checking stored batches and unpacking their records, within the node's bound on memory.
 
 use tidegate_cluster::expression::TooExpensive;
-use tidegate_cluster::{Admission, Error, Permit};
+use tidegate_cluster::{Error, Limit, Permit};
 use tidegate_types::batch::{BatchError, Records};
 use tidegate_types::{Codec, ErrorCode, Offset, PartitionIndex, StoredBatch};
 
@@ -61,13 +61,13 @@ impl UnpackError {
 
 /// Checks a batch and unpacks its records. The permit counts the memory of unpacked records; records that were not
 /// compressed need none.
-pub(crate) fn unpack(batch: &StoredBatch, admission: &Admission) -> Result<(Records, Permit), UnpackError> {
+pub(crate) fn unpack(batch: &StoredBatch, admission: &Limit) -> Result<(Records, Permit), UnpackError> {
     batch.verify()?;
     unpack_verified(batch, admission)
 }
 
 /// As [`unpack`], for a batch whose CRC is checked already.
-pub(super) fn unpack_verified(batch: &StoredBatch, admission: &Admission) -> Result<(Records, Permit), UnpackError> {
+pub(super) fn unpack_verified(batch: &StoredBatch, admission: &Limit) -> Result<(Records, Permit), UnpackError> {
     let records = batch.records()?;
     let unpacked = if batch.header.codec() == Codec::None { 0 } else { records.unpacked_bytes() };
     Ok((records, admission.admit(unpacked)?))

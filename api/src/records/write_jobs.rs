@@ -3,7 +3,7 @@
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use bytes::Bytes;
 use serde::Serialize;
-use tidegate_cluster::{Admission, Error, Job, Permit, QueueRecord};
+use tidegate_cluster::{Error, Job, Limit, Permit, QueueRecord};
 use tidegate_types::Encoding;
 
 use super::write_json::{RecordWriter, ValueFormat};
@@ -79,7 +79,7 @@ impl JobWriter {
         head: &[u8],
         records: impl Iterator<Item = &'r QueueRecord>,
         format: ValueFormat,
-        admission: &Admission,
+        admission: &Limit,
     ) -> Result<Self, Error> {
         let estimates = records.map(|record| record.record.get().content_bytes() + FIELD_BYTES);
         let capacity = head.len() + estimates.sum::<usize>() + 2 * FIELD_BYTES;

@@ -196,16 +196,18 @@ mod tests {
     use proptest::prelude::*;
     use serde_json::Value;
     use serde_json::value::RawValue;
-    use tidegate_cluster::Admission;
+    use tidegate_cluster::Limit;
     use tidegate_types::StoredBatch;
     use tidegate_types::record::Header;
 
     use super::super::fixtures::{TestRecord, batch};
+    use tidegate_cluster::LimitKind;
+
     use super::*;
 
     /// Each record as the writer returns it.
     fn written(records: &[TestRecord<'_>], shape: ValueShape) -> Vec<Vec<u8>> {
-        let permit = Admission::new("test", usize::MAX).admit(0).unwrap();
+        let permit = Limit::new(LimitKind::Requests, usize::MAX).admit(0).unwrap();
         let mut writer = RecordWriter::new(ValueFormat { shape, json_depth: 128 }, 1 << 20, permit);
         writer.begin_partition(None, PartitionIndex::new(3), Encoding::Unknown);
         let stored = StoredBatch::parse(&batch(0, records).into()).unwrap().records().unwrap();

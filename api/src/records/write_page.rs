@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use tidegate_cluster::{Admission, Error, Fetched, Permit, Work};
+use tidegate_cluster::{Error, Fetched, Limit, Permit, Work};
 use tidegate_types::batch::Records;
 use tidegate_types::{Encoding, Offset, PartitionIndex, StoredBatch, StoredBatches, TopicName};
 
@@ -68,7 +68,7 @@ impl<'l> PageWriter<'l> {
     ///
     /// # Errors
     /// [`Error::Overloaded`].
-    pub(crate) fn new(stored_bytes: usize, limits: &'l PageLimits, admission: &Admission) -> Result<Self, Error> {
+    pub(crate) fn new(stored_bytes: usize, limits: &'l PageLimits, admission: &Limit) -> Result<Self, Error> {
         // JSON is usually about as long as the stored batches, and never longer than the page.
         let estimate = stored_bytes.saturating_mul(5) / 4;
         let capacity = ENVELOPE_BYTES + estimate.min(limits.max_bytes);
@@ -125,7 +125,7 @@ impl<'l> PageWriter<'l> {
         topic: Option<&TopicName>,
         fetched: &Fetched,
         encoding: Encoding,
-        admission: &Admission,
+        admission: &Limit,
     ) -> Result<(Offset, PageSpace), ApiError> {
         self.writer.begin_partition(topic, fetched.partition.partition, encoding);
         self.partition = fetched.partition.partition;
@@ -150,7 +150,7 @@ impl<'l> PageWriter<'l> {
         batch: &StoredBatch,
         is_verified: bool,
         next_offset: &mut Offset,
-        admission: &Admission,
+        admission: &Limit,
     ) -> Result<PageSpace, UnpackError> {
         let end = batch.header.last_offset().next();
         if end <= *next_offset {

@@ -7,7 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use tidegate_cluster::expression::TooExpensive;
-use tidegate_cluster::{Admission, Permit};
+use tidegate_cluster::{Limit, Permit};
 use tidegate_types::record::Record;
 use tidegate_types::{Encoding, Offset, PartitionIndex, StoredBatch, StoredBatches};
 
@@ -176,7 +176,7 @@ pub(crate) fn find(
     partition: PartitionIndex,
     offset: Offset,
     filter: Option<&Filter>,
-    admission: &Admission,
+    admission: &Limit,
 ) -> Result<Option<(FoundRecord, Permit)>, ApiError> {
     for batch in StoredBatches::new(batches.clone()) {
         let batch = batch.map_err(|error| UnpackError::from(error).into_problem(partition, offset))?;
@@ -198,7 +198,7 @@ fn find_in(
     batch: &StoredBatch,
     offset: Offset,
     is_wanted: impl Fn(&Record<'_>) -> Result<bool, TooExpensive>,
-    admission: &Admission,
+    admission: &Limit,
 ) -> Result<Option<(FoundRecord, Permit)>, UnpackError> {
     let (records, _unpacked) = unpack(batch, admission)?;
     if batch.header.is_control() {
@@ -221,13 +221,20 @@ mod tests {
     use tidegate_types::record::Header;
 
     use super::super::fixtures::{batch, control, ones, packed, with_gap};
+    use tidegate_cluster::LimitKind;
+
     use super::*;
 
     const PARTITION: PartitionIndex = PartitionIndex::new(3);
 
     fn find(batches: &Bytes, offset: u64) -> Result<Option<FoundRecord>, ApiError> {
-        let found =
-            super::find(batches, PARTITION, Offset::new(offset).unwrap(), None, &Admission::new("test", usize::MAX))?;
+        let found = super::find(
+            batches,
+            PARTITION,
+            Offset::new(offset).unwrap(),
+            None,
+            &Limit::new(LimitKind::Requests, usize::MAX),
+        )?;
         Ok(found.map(|(found, _)| found))
     }
 
@@ -331,7 +338,7 @@ mod tests {
 
         let log = Bytes::from(packed(&[(Encoding::Text, None, Some(&vec![b'x'; 500_000]), &[])]));
         for (room, is_enough) in [(400_000, false), (600_000, false), (2_000_000, true)] {
-            let admission = Admission::new("test", room);
+            let admission = Limit::new(LimitKind::Requests, room);
             match super::find(&log, PARTITION, Offset::ZERO, None, &admission) {
                 Ok(found) => assert!(is_enough && admission.used() == 500_000 && found.is_some()),
                 Err(error) => assert!(!is_enough && error.code() == ErrorCode::Overloaded, "{room}: {error:?}"),

@@ -16,7 +16,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use futures_util::future::poll_immediate;
 use http_body::Body as _;
 use http_body_util::BodyExt;
-use tidegate_cluster::{Admission, Permit};
+use tidegate_cluster::{Limit, Permit};
 use tidegate_types::compression::CompressionError;
 use tidegate_types::{Codec, ErrorCode, Limits};
 
@@ -43,11 +43,11 @@ const WHOLE_MAX: Duration = Duration::from_secs(600);
 /// 413 `body-too-large`, 415 `unsupported-content-encoding`, 400 `malformed-body`, 408 `request-timeout`, 503
 /// `overloaded`, `starting` or `draining`.
 pub async fn read_body(state: &ApiState, headers: &HeaderMap, body: Body) -> Result<(Bytes, Permit), ApiError> {
-    read_whole(state.gateway()?.in_flight(), state.limits(), headers, body).await
+    read_whole(state.gateway()?.request_memory(), state.limits(), headers, body).await
 }
 
 async fn read_whole(
-    admission: &Admission,
+    admission: &Limit,
     limits: &Limits,
     headers: &HeaderMap,
     body: Body,
@@ -59,7 +59,7 @@ async fn read_whole(
 }
 
 async fn read_snappy(
-    admission: &Admission,
+    admission: &Limit,
     limits: &Limits,
     headers: &HeaderMap,
     body: Body,
@@ -85,7 +85,7 @@ fn is_snappy(headers: &HeaderMap) -> bool {
 }
 
 async fn read_streamable(
-    admission: &Admission,
+    admission: &Limit,
     limits: &Limits,
     headers: &HeaderMap,
     body: Body,
@@ -281,6 +281,7 @@ mod tests {
     use axum::http::HeaderValue;
     use axum::http::header::CONTENT_ENCODING;
     use futures_util::{StreamExt, stream};
+    use tidegate_cluster::LimitKind;
 
     use super::*;
 
@@ -302,7 +303,7 @@ mod tests {
         encoder.finish().unwrap()
     }
 
-    async fn code_of(admission: &Admission, headers: HeaderMap, body: Body) -> ErrorCode {
+    async fn code_of(admission: &Limit, headers: HeaderMap, body: Body) -> ErrorCode {
         let error = read_whole(admission, &limits(), &headers, body).await.unwrap_err();
         assert_eq!(admission.used(), 0, "a failed read releases its memory");
         error.code()
@@ -312,7 +313,7 @@ mod tests {
     /// dropped.
     #[tokio::test]
     async fn whole_bodies_are_read() {
-        let admission = Admission::new("test", 1 << 20);
+        let admission = Limit::new(LimitKind::Requests, 1 << 20);
         let whole = Bytes::from(vec![7; 5000]);
         let (read, permit) =
             read_whole(&admission, &limits(), &HeaderMap::new(), Body::from(whole.clone())).await.unwrap();
@@ -330,7 +331,7 @@ mod tests {
     /// A block of snappy is decompressed. One that is damaged or states a size over the limit is refused.
     #[tokio::test]
     async fn blocks_of_snappy_are_read() {
-        let admission = Admission::new("test", 1 << 20);
+        let admission = Limit::new(LimitKind::Requests, 1 << 20);
         let headers = || HeaderMap::from_iter([(CONTENT_ENCODING, HeaderValue::from_static("Snappy"))]);
         // The size; then a literal of three bytes, and a copy of these.
         let block = b"\x09\x08abc\x09\x03".to_vec();
@@ -347,7 +348,7 @@ mod tests {
     /// it passes the limit.
     #[tokio::test]
     async fn large_bodies_are_refused() {
-        let admission = Admission::new("test", 1 << 20);
+        let admission = Limit::new(LimitKind::Requests, 1 << 20);
         let stated = HeaderMap::from_iter([(CONTENT_LENGTH, HeaderValue::from_static("100001"))]);
         let unread =
             Body::from_stream(stream::poll_fn(|_| -> Poll<Option<io::Result<Bytes>>> { panic!("the body is read") }));
@@ -362,7 +363,7 @@ mod tests {
     /// A small body that decompresses to a huge one is refused as soon as it passes the limit.
     #[tokio::test]
     async fn decompression_bombs_are_refused() {
-        let admission = Admission::new("test", 100_000 + DECODE_BYTES);
+        let admission = Limit::new(LimitKind::Requests, 100_000 + DECODE_BYTES);
         let bomb = gzipped(&vec![0; 50_000_000]);
         assert!(bomb.len() < 100_000);
         // The admission has room for the limit and one more step, so a decoder that does more would fail with
@@ -373,7 +374,7 @@ mod tests {
     /// All bodies together stay within the node's memory limit.
     #[tokio::test]
     async fn all_bodies_share_a_limit() {
-        let admission = Admission::new("test", 5000);
+        let admission = Limit::new(LimitKind::Requests, 5000);
         let held = read_whole(&admission, &limits(), &HeaderMap::new(), Body::from(vec![0; 3000])).await.unwrap();
         let error = read_whole(&admission, &limits(), &HeaderMap::new(), Body::from(vec![0; 3000])).await.unwrap_err();
         assert_eq!(error.code(), ErrorCode::Overloaded);
@@ -384,7 +385,7 @@ mod tests {
     /// A body that stops, is too slow, breaks off, or cannot be decompressed fails with the right code.
     #[tokio::test]
     async fn broken_bodies_fail() {
-        let admission = Admission::new("test", 1 << 20);
+        let admission = Limit::new(LimitKind::Requests, 1 << 20);
         let first = || stream::iter([Ok::<_, io::Error>(vec![1; 10])]);
         let stops = Body::from_stream(first().chain(stream::pending()));
         assert_eq!(code_of(&admission, HeaderMap::new(), stops).await, ErrorCode::RequestTimeout);

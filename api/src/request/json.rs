@@ -82,7 +82,7 @@ impl<T: DeserializeOwned> FromRequest<ApiState> for Json<T> {
         require_json(&parts.headers)?;
         let (bytes, _) = read_body(state, &parts.headers, body).await?;
         // A long poll keeps its body, so even a small one counts in the caller's share.
-        let permit = state.gateway_of_admitted()?.in_flight().admit(bytes.len())?;
+        let permit = state.gateway_of_admitted()?.request_memory().admit(bytes.len())?;
 
         let audited = parts.extensions.get::<AuditedBody>();
         audited.map_or(Ok(()), |audited| audited.check_size(bytes.len()))?;
@@ -106,7 +106,7 @@ impl<T: DeserializeOwned + Default> FromRequest<ApiState> for OptionalJson<T> {
             return Json::from_request(request, state).await.map(Self);
         }
         let (parts, _) = request.into_parts();
-        let permit = state.of_request(&parts).gateway_of_admitted()?.in_flight().admit(0)?;
+        let permit = state.of_request(&parts).gateway_of_admitted()?.request_memory().admit(0)?;
         Ok(Self(Json { value: T::default(), ignored: IgnoredFields::default(), permit }))
     }
 }

@@ -15,7 +15,7 @@ use axum::body::Body;
 use axum::http::HeaderMap;
 use axum::http::header::CONTENT_LENGTH;
 use bytes::{Bytes, BytesMut};
-use tidegate_cluster::{Admission, Permit};
+use tidegate_cluster::{Limit, Permit};
 use tidegate_types::{ErrorCode, Limits};
 
 use super::body::{Arriving, refuse};
@@ -47,7 +47,7 @@ pub enum Cut {
 pub struct BodyLines {
     arriving: Arriving,
     cut: Cut,
-    admission: Admission,
+    admission: Limit,
     /// Decompressed bytes that no piece contains yet.
     buffer: BytesMut,
     /// Counts the bytes in `buffer`, except for those of an unfinished read.
@@ -76,12 +76,12 @@ impl BodyLines {
     /// # Errors
     /// 415 `unsupported-content-encoding`, 503 `overloaded`, `starting`, `draining`.
     pub fn new(state: &ApiState, headers: &HeaderMap, body: Body, cut: Cut) -> Result<Self, ApiError> {
-        let admission = state.gateway()?.in_flight().clone();
+        let admission = state.gateway()?.request_memory().clone();
         Self::with_limits(admission, state.limits(), headers, body, cut)
     }
 
     fn with_limits(
-        admission: Admission,
+        admission: Limit,
         limits: &Limits,
         headers: &HeaderMap,
         body: Body,
@@ -257,6 +257,7 @@ mod tests {
     use axum::http::header::CONTENT_ENCODING;
     use futures_util::{FutureExt, StreamExt, stream};
     use proptest::prelude::*;
+    use tidegate_cluster::LimitKind;
 
     use super::*;
 
@@ -264,7 +265,7 @@ mod tests {
         Limits { body_bytes: 100_000, body_idle_timeout_ms: 60, ..Limits::default() }
     }
 
-    fn reader(admission: &Admission, headers: &HeaderMap, body: Body, cut: Cut) -> BodyLines {
+    fn reader(admission: &Limit, headers: &HeaderMap, body: Body, cut: Cut) -> BodyLines {
         BodyLines::with_limits(admission.clone(), &limits(), headers, body, cut).unwrap()
     }
 
@@ -274,7 +275,7 @@ mod tests {
         lines_max: usize,
         bytes_max: usize,
     ) -> Vec<(u64, Vec<Vec<u8>>)> {
-        let admission = Admission::new("test", 1 << 20);
+        let admission = Limit::new(LimitKind::Requests, 1 << 20);
         let body = Body::from_stream(stream::iter(parts.into_iter().map(Ok::<_, io::Error>)));
         let mut reader = reader(&admission, headers, body, Cut::Counted);
         let mut all = Vec::new();
@@ -308,7 +309,7 @@ mod tests {
     /// A line over the limit is refused with its number. A long body of short lines is not.
     #[tokio::test]
     async fn long_lines_are_refused() {
-        let admission = Admission::new("test", 1 << 20);
+        let admission = Limit::new(LimitKind::Requests, 1 << 20);
         let endless =
             || stream::iter([Ok::<_, io::Error>(b"{}\n".to_vec())]).chain(stream::repeat_with(|| Ok(vec![b'x'; 1000])));
         let mut counted = reader(&admission, &HeaderMap::new(), Body::from_stream(endless()), Cut::Counted);
@@ -325,7 +326,7 @@ mod tests {
     /// The result of a body that sends `parts` and then breaks off, or pauses for ever: its lines, and the error code
     /// at its end.
     async fn arrived(parts: &[&str], breaks: bool) -> (Vec<String>, Option<ErrorCode>) {
-        let admission = Admission::new("test", 1 << 20);
+        let admission = Limit::new(LimitKind::Requests, 1 << 20);
         let parts: Vec<_> = parts.iter().map(|part| Ok(Bytes::copy_from_slice(part.as_bytes()))).collect();
         let end = if breaks {
             stream::iter([Err(io::Error::other("gone"))]).left_stream()
@@ -366,7 +367,7 @@ mod tests {
     /// If the node's memory limit is reached, [`Cut::Counted`] fails and [`Cut::Arrived`] waits for room.
     #[tokio::test]
     async fn endless_bodies_wait_for_room() {
-        let admission = Admission::new("test", 10);
+        let admission = Limit::new(LimitKind::Requests, 10);
         let taken = admission.admit(8).unwrap();
         let body = || Body::from("line\n");
         let refused =

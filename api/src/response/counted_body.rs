@@ -6,7 +6,12 @@ use axum::body::Body;
 use axum::http::{Extensions, HeaderMap};
 use axum::response::Response;
 use bytes::Bytes;
-use tidegate_cluster::Permit;
+use http_body::Body as _;
+use http_body_util::BodyExt as _;
+use tidegate_cluster::{Error, Gateway, Permit};
+
+/// The largest body that needs no permit. The limit on connections bounds those.
+const UNCOUNTED_BYTES_MAX: u64 = 64 << 10;
 
 /// The permit of a response's body, among the response's extensions: a middleware that replaces the body needs it for
 /// the new one.
@@ -38,6 +43,28 @@ pub fn response(headers: HeaderMap, bytes: impl AsRef<[u8]> + Send + 'static, pe
     response
 }
 
+/// Counts a large body in memory, unless its handler has done that. If it does not fit, and the request may have had
+/// an effect, it counts as the body of a request. The caller's next requests then get less memory.
+///
+/// # Errors
+/// [`Error::Overloaded`] if it does not fit and `is_refusable`.
+pub(crate) async fn count(response: &mut Response, caller: &Gateway, is_refusable: bool) -> Result<(), Error> {
+    let is_large = response.body().size_hint().exact().is_some_and(|bytes| bytes > UNCOUNTED_BYTES_MAX);
+    if !is_large || response.extensions().get::<BodyPermit>().is_some() {
+        return Ok(());
+    }
+
+    let collected = std::mem::take(response.body_mut()).collect().await;
+    let bytes = collected.map_err(|error| Error::Internal(format!("a response was not made: {error}")))?.to_bytes();
+    let permit = Arc::new(match caller.response_memory().admit(bytes.len()) {
+        Err(_) if !is_refusable => caller.request_memory().overdraw(bytes.len()),
+        admitted => admitted?,
+    });
+    *response.body_mut() = Body::from(counted(bytes, Arc::clone(&permit)));
+    response.extensions_mut().insert(BodyPermit(permit));
+    Ok(())
+}
+
 /// A new body for the response with these extensions. It keeps the permit of the old one.
 pub(crate) fn replacement(extensions: &mut Extensions, bytes: Vec<u8>) -> Body {
     match extensions.remove::<BodyPermit>() {
@@ -48,7 +75,7 @@ pub(crate) fn replacement(extensions: &mut Extensions, bytes: Vec<u8>) -> Body {
 
 #[cfg(test)]
 mod tests {
-    use tidegate_cluster::Admission;
+    use tidegate_cluster::{Limit, LimitKind};
 
     use super::*;
 
@@ -56,7 +83,7 @@ mod tests {
     /// first.
     #[tokio::test]
     async fn bodies_keep_their_permit() {
-        let admission = Admission::new("test", 100);
+        let admission = Limit::new(LimitKind::Requests, 100);
         let permit = || admission.admit(60).unwrap();
         let (parts, body) = response(HeaderMap::new(), b"plain".to_vec(), permit()).into_parts();
         drop(parts);

@@ -29,7 +29,7 @@ pub(crate) async fn respond<E: Serialize>(
     let work = limits.work(work.unwrap_or(Work::Bytes(stored_bytes)));
     let own = gateway.clone();
     let write = move || -> Result<_, ApiError> {
-        let mut writer = PageWriter::new(stored_bytes, &limits, own.in_flight())?;
+        let mut writer = PageWriter::new(stored_bytes, &limits, own.response_memory())?;
         let image = own.metadata().image;
         let mut read = Vec::with_capacity(fetched.len());
         let mut space = PageSpace::Left;
@@ -42,7 +42,8 @@ pub(crate) async fn respond<E: Serialize>(
             } else if space == PageSpace::Left {
                 let before = writer.records();
                 let encoding = image.value_encoding(&fetched.partition.topic);
-                match writer.write_partition(Some(&fetched.partition.topic), &fetched, encoding, own.in_flight()) {
+                match writer.write_partition(Some(&fetched.partition.topic), &fetched, encoding, own.response_memory())
+                {
                     Ok(written) => (next_offset, space) = written,
                     // Other partitions can have records.
                     Err(error) => _ = failure.get_or_insert(error.with("topic", fetched.partition.topic.as_str())),

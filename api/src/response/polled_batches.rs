@@ -118,7 +118,7 @@ pub(crate) fn respond(
     let length = u32::try_from(object.len()).unwrap_or(u32::MAX).to_be_bytes();
 
     let bytes = length.len() + object.len() + sent().map(|taken| taken.batches.len()).sum::<usize>();
-    let permit = gateway.in_flight().admit(bytes)?;
+    let permit = gateway.response_memory().admit(bytes)?;
     let mut body = Vec::with_capacity(bytes);
     body.extend(length);
     body.extend(object);

@@ -18,7 +18,7 @@ use bytes::Bytes;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use metrics::Counter;
 use tidegate_cluster::stored::Pieces;
-use tidegate_cluster::{Admission, Error, FileRange, FileRanges, Permit};
+use tidegate_cluster::{Error, FileRange, FileRanges, Limit, Permit};
 use tidegate_model::tasks::{Running, run_blocking};
 
 use super::counted_body::counted;
@@ -41,7 +41,7 @@ struct UnreadBody {
 ///
 /// # Errors
 /// [`Error::Overloaded`].
-pub(crate) fn response(headers: HeaderMap, ranges: FileRanges, in_flight: &Admission) -> Result<Response<Body>, Error> {
+pub(crate) fn response(headers: HeaderMap, ranges: FileRanges, in_flight: &Limit) -> Result<Response<Body>, Error> {
     let memory = usize::try_from(ranges.bytes().min(READ_BYTES * READS_MAX)).unwrap_or(usize::MAX);
     let body = FileBody::new(&ranges, in_flight.admit(memory)?);
     let is_used = Arc::clone(&body.is_used);
@@ -140,13 +140,14 @@ impl Drop for FileBody {
 #[cfg(test)]
 mod tests {
     use http_body_util::BodyExt;
+    use tidegate_cluster::LimitKind;
 
     use super::*;
 
     /// A response as [`response`] makes it for files that `sendfile` can send.
     fn sendable() -> Response<Body> {
         let ranges = FileRanges::default();
-        let body = FileBody::new(&ranges, Admission::new("test", 0).admit(0).unwrap());
+        let body = FileBody::new(&ranges, Limit::new(LimitKind::Requests, 0).admit(0).unwrap());
         let is_used = Arc::clone(&body.is_used);
         let mut response = Response::new(Body::new(body));
         response.extensions_mut().insert(UnreadBody { ranges, is_used });

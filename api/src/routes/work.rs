@@ -140,7 +140,7 @@ async fn receive_records(
     let work = Work::Bytes(received.memory.amount());
     let write = move || {
         let records = received.jobs.iter().map(|job| &job.record);
-        let mut writer = JobWriter::new(br#"{"records":["#, records, format, own.in_flight())?;
+        let mut writer = JobWriter::new(br#"{"records":["#, records, format, own.response_memory())?;
         received.jobs.iter().try_for_each(|job| writer.push(&job.record, &DeliveryFields::of(job)))?;
 
         let results = echo.results(&received.outcomes);

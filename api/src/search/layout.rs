@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use tidegate_cluster::{Admission, Permit};
+use tidegate_cluster::{Limit, Permit};
 use tidegate_types::{Encoding, Offset, PartitionIndex, Record, StoredBatch, StoredBatches, TopicPartition};
 
 use crate::error::ApiError;
@@ -51,7 +51,7 @@ pub(super) struct PageEncoder {
     layout: Layout,
     /// The topic's `value.encoding`.
     encoding: Encoding,
-    memory: Admission,
+    memory: Limit,
     json: RecordWriter,
     out: Vec<u8>,
     /// Where each record of the page is in `out`.
@@ -59,12 +59,7 @@ pub(super) struct PageEncoder {
 }
 
 impl PageEncoder {
-    pub(super) fn new(
-        layout: Layout,
-        encoding: Encoding,
-        records: usize,
-        memory: &Admission,
-    ) -> Result<Self, ApiError> {
+    pub(super) fn new(layout: Layout, encoding: Encoding, records: usize, memory: &Limit) -> Result<Self, ApiError> {
         let format = match layout {
             Layout::Json { format, .. } | Layout::Lines(format) => format,
             Layout::Csv => ValueFormat { shape: ValueShape::Text, json_depth: 0 },

@@ -112,7 +112,7 @@ impl Search {
             scanner: Arc::new(BatchScanner {
                 conditions,
                 hits_max: (HITS_MAX / count).min(limit),
-                memory: gateway.in_flight().clone(),
+                memory: gateway.response_memory().clone(),
             }),
             spans: vec![1; logs.len()],
             read_bytes: (READ_BYTES / count).clamp(16 << 10, 512 << 10),
@@ -220,7 +220,7 @@ impl Search {
     /// Reads and encodes `hits`, each at its place. Records that were deleted since the scan are left out.
     async fn encode(&mut self, mut hits: Vec<PageRecord>, layout: Layout) -> Result<(Vec<u8>, Permit), ApiError> {
         let mut encoder =
-            PageEncoder::new(layout, self.topic.config.value_encoding, hits.len(), self.gateway.in_flight())?;
+            PageEncoder::new(layout, self.topic.config.value_encoding, hits.len(), self.gateway.response_memory())?;
         hits.sort_unstable();
         for mut unread in hits.chunk_by(|a, b| a.part == b.part) {
             let log = &self.logs[unread[0].part];

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use tidegate_cluster::{Admission, Isolation};
+use tidegate_cluster::{Isolation, Limit};
 use tidegate_types::{Offset, PartitionIndex, Record, StoredBatch, StoredBatches, Timestamp};
 
 use super::layout::record_bytes;
@@ -31,7 +31,7 @@ pub(crate) struct Conditions {
 pub(super) struct BatchScanner {
     pub(super) conditions: Conditions,
     pub(super) hits_max: usize,
-    pub(super) memory: Admission,
+    pub(super) memory: Limit,
 }
 
 impl BatchScanner {

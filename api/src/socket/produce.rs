@@ -65,7 +65,7 @@ pub(super) async fn submit(
     // The body of the same request over HTTP, so that a retry is recognised under another id, and on either transport.
     let body = frame.records.map_or(batches, |records| format!(r#"{{"records":{}}}"#, records.get()).into());
     // As over HTTP, the request counts until it is answered.
-    let memory = gateway.in_flight().admit(body.len())?;
+    let memory = gateway.request_memory().admit(body.len())?;
     let options = ProduceOptions {
         identity,
         partition,

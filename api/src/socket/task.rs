@@ -358,7 +358,7 @@ impl Task {
             Request::Ack(frame) => self.ack(frame)?,
             Request::Transaction(request) => {
                 self.access.admit(request.kind(), bytes)?;
-                let memory = self.settings.state.gateway()?.in_flight().admit(bytes).map_err(ApiError::from)?;
+                let memory = self.settings.state.gateway()?.request_memory().admit(bytes).map_err(ApiError::from)?;
                 self.turns.push(request, moved.cloned(), memory);
                 self.protocol.in_flight.extend(id);
             }

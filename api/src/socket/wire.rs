@@ -15,7 +15,7 @@ use bytes::{Buf as _, Bytes};
 use futures_util::{SinkExt as _, StreamExt as _};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
-use tidegate_cluster::{Admission, Gateway, Permit};
+use tidegate_cluster::{Gateway, Limit, Permit};
 use tidegate_types::{ErrorCode, Limits};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::time::{Sleep, sleep, timeout};
@@ -79,7 +79,7 @@ struct Meter {
     arrival: FrameTracker,
     /// The size of the largest message that was read.
     peak: usize,
-    memory: Admission,
+    memory: Limit,
     permit: Option<Permit>,
     is_unknown: bool,
 }
@@ -132,7 +132,7 @@ impl FrameTracker {
 }
 
 impl Meter {
-    fn new(io: Option<TokioIo<Upgraded>>, memory: Admission) -> Self {
+    fn new(io: Option<TokioIo<Upgraded>>, memory: Limit) -> Self {
         Self { io, written: 0, arrival: FrameTracker::default(), peak: 0, memory, permit: None, is_unknown: false }
     }
 
@@ -171,7 +171,7 @@ impl Wire {
             .read_buffer_size(READ_BUFFER_BYTES)
             .max_message_size(Some(received_bytes_max))
             .max_frame_size(Some(received_bytes_max));
-        let meter = Meter::new(Some(TokioIo::new(connection)), gateway.in_flight().clone());
+        let meter = Meter::new(Some(TokioIo::new(connection)), gateway.request_memory().clone());
         let socket = WebSocketStream::from_raw_socket(meter, Role::Server, Some(config)).await;
         let message_time = Duration::from_millis(limits.body_idle_timeout_ms);
         Self {
@@ -189,7 +189,7 @@ impl Wire {
     pub(super) fn set_caller(&mut self, caller: Option<&Gateway>) {
         let meter = self.socket.get_mut();
         meter.is_unknown = caller.is_none();
-        meter.memory = caller.unwrap_or(&self.gateway).in_flight().clone();
+        meter.memory = caller.unwrap_or(&self.gateway).request_memory().clone();
         // The next flush counts the buffers again.
         meter.permit = None;
     }

@@ -114,7 +114,7 @@ impl Worker {
         bytes: usize,
     ) -> Result<Self, ApiError> {
         let gateway = state.gateway()?.clone();
-        Ok(Self { _memory: gateway.in_flight().admit(bytes)?, gateway, is_binary, max_message_bytes })
+        Ok(Self { _memory: gateway.response_memory().admit(bytes)?, gateway, is_binary, max_message_bytes })
     }
 
     pub(super) fn settle(self, mut frame: SettleFrame) -> Result<Working, ApiError> {
@@ -169,7 +169,7 @@ impl Worker {
             frames::of_json(&[br#"{"op":"jobs","records":["#, records, b"]", &rest], self.is_binary)
         };
 
-        let mut writer = JobWriter::new(b"", std::iter::empty(), format, self.gateway.in_flight())?;
+        let mut writer = JobWriter::new(b"", std::iter::empty(), format, self.gateway.response_memory())?;
         let mut messages = Vec::new();
         let mut records = Vec::new();
         let mut used = received.outcomes.len() * RESULT_BYTES;

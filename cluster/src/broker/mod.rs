@@ -9,10 +9,8 @@ mod queues;
 mod registration;
 
 use std::net::IpAddr;
-use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
 
 use futures_util::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
@@ -34,7 +32,6 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use self::changes::Changes;
-use crate::admission::Admission;
 use crate::caller::{Caller, Context};
 use crate::chunks::Chunks;
 use crate::config::BrokerConfig;
@@ -42,11 +39,11 @@ use crate::controller::ControllerHandle;
 use crate::coordinator::Coordinators;
 use crate::forward::{AppendQueues, Leaders, Logs};
 use crate::idempotence::ProducerIds;
+use crate::limits::{Limit, LimitKind, NodeLimits};
 use crate::markers::MarkerSender;
 use crate::peer::Transport;
 use crate::peer::body::PeerBody;
 use crate::peer::message::{Kind, PeerRequest, PeerResponse};
-use crate::pools::Pools;
 use crate::rates::RateHistory;
 use crate::replica_manager::{PartitionRegistry, RoleChanges};
 use crate::standing::Standing;
@@ -85,9 +82,7 @@ struct Inner {
     process: NodeProcess,
     metadata: watch::Receiver<VersionedImage>,
     partitions: Arc<PartitionRegistry>,
-    in_flight: Admission,
     producer_ids: ProducerIds,
-    pools: Pools,
     /// Cancelled when the node begins to stop: fetches that wait for records return at once.
     draining: CancellationToken,
     /// The same, without the lock of the token: each request reads it.
@@ -131,11 +126,9 @@ impl Broker {
             ..NodeProcess::new(uuid::Uuid::new_v4())
         };
         let partitions = PartitionRegistry::new(config.clone(), store, Arc::clone(&clock), metadata.clone(), peers)?;
-        let in_flight = Admission::new("bytes of requests under way on the node", config.limits.in_flight_bytes);
         let draining = CancellationToken::new();
-        let leaders = Leaders::new(Arc::clone(&partitions), metadata.clone(), in_flight.clone(), draining.clone());
+        let leaders = Leaders::new(Arc::clone(&partitions), metadata.clone(), draining.clone());
         let fetch_context = Arc::new(FetchContext {
-            in_flight,
             leaders: Arc::clone(&leaders),
             logs: Logs::new(Arc::clone(&leaders), Arc::clone(&quorum)),
             standing: controller
@@ -180,8 +173,6 @@ impl Broker {
             directory_id,
             process,
             metadata,
-            in_flight: fetch_context.in_flight.clone(),
-            pools: Pools::new(&fetch_context.in_flight, thread::available_parallelism().map_or(1, NonZeroUsize::get)),
             partitions,
             draining: fetch_context.draining.clone(),
             is_draining: AtomicBool::new(false),
@@ -249,9 +240,9 @@ impl Broker {
         &self.inner.config
     }
 
-    /// The limit on the bytes of all requests that the node is handling. Take the bytes of a body before reading it.
-    pub fn in_flight(&self) -> &Admission {
-        &self.inner.in_flight
+    /// The limit on the bodies of requests, and on the appends that they have queued.
+    pub(crate) fn request_memory(&self) -> &Limit {
+        self.limits().of(LimitKind::Requests)
     }
 
     /// What reads need from the node.
@@ -378,7 +369,7 @@ impl Broker {
 
     /// A caller of this node. `host` is its address.
     pub(crate) fn caller(&self, identity: Identity, host: Option<IpAddr>) -> Arc<Caller> {
-        let shares = self.pools().shares(identity.owner(), self.inner.clock.monotonic());
+        let shares = self.limits().shares(identity.owner(), self.inner.clock.monotonic());
         Arc::new(Caller::new(identity, host, shares, self.inner.metadata.clone()))
     }
 
@@ -406,8 +397,8 @@ impl Broker {
     }
 
     /// What the callers of this node share.
-    pub(crate) fn pools(&self) -> &Pools {
-        &self.inner.pools
+    pub(crate) fn limits(&self) -> &NodeLimits {
+        self.inner.partitions.limits()
     }
 
     /// Proposes a change of the metadata. Returns the metadata version that contains it, or why the change was

@@ -23,8 +23,8 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::admission::Admission;
 use crate::forward::Log;
+use crate::limits::{Limit, LimitKind};
 use crate::partition::Partition;
 use crate::subscription::{FetchContext, FetchLimits, OffsetReset, ReadBound, StartPosition, Subscription};
 
@@ -230,7 +230,7 @@ impl<M: StateMachine> CoordinatorTask<M> {
         let batches = batches::encode::<M>(step, &self.limits)?;
         let bytes = batches.iter().map(RecordBatch::len).sum();
         // One step is written at a time. Within the node's limit, clients could make the machine lose its state.
-        let memory = Admission::new("the records of a coordinator", bytes);
+        let memory = Limit::new(LimitKind::Requests, bytes);
         let append = self.partition.reserve(bytes, &memory)?.send_unchecked(batches, bytes);
         let receipt = append.wait(APPEND_TIMEOUT).await?;
         self.machine.note_written(&step.records, receipt.base_offset);

@@ -17,8 +17,8 @@ use tokio::time::{Instant, timeout};
 
 use super::messages::{AppendHead, PartitionCall, Search, WRITE_WAIT, encode, reply};
 use super::remote_error::RemoteError;
-use crate::admission::Admission;
 use crate::append::{AppendReceipt, Payload};
+use crate::limits::{Limit, LimitKind};
 use crate::partition::{Partition, PartitionOffsets};
 use crate::rates::NodeTraffic;
 use crate::replica_manager::PartitionRegistry;
@@ -33,12 +33,20 @@ const READ_BYTES_MAX: usize = 16 << 20;
 #[derive(Debug)]
 pub(super) struct OwnPartitions {
     pub(super) registry: Arc<PartitionRegistry>,
-    pub(super) in_flight: Admission,
     pub(super) metadata: watch::Receiver<VersionedImage>,
     pub(super) traffic: Mutex<NodeTraffic>,
 }
 
 impl OwnPartitions {
+    pub(super) fn request_memory(&self) -> &Limit {
+        self.registry.limits().of(LimitKind::Requests)
+    }
+
+    /// Counts the batches that are read into memory.
+    pub(super) fn response_memory(&self) -> &Limit {
+        self.registry.limits().of(LimitKind::Responses)
+    }
+
     /// Answers a call with an encoded response.
     pub(super) fn answer(&self, call: PartitionCall, batches: Bytes) -> BoxFuture<'_, Bytes> {
         Box::pin(async move {
@@ -134,7 +142,7 @@ impl OwnPartitions {
         };
         let offsets = partition.offsets();
         let to = range.to.min(if markers_end.is_some() { offsets.last_stable } else { offsets.high_watermark });
-        let found = partition.read(ReadRange { to, ..range }, &self.in_flight).await;
+        let found = partition.read(ReadRange { to, ..range }, self.response_memory()).await;
         let found = found.map(|found| found.map(|found| (found.batches, found.next)));
         if is_of(&self.get(of)?.offsets(), generation) { found } else { Err(Error::LeaderUnavailable) }
     }
@@ -153,7 +161,7 @@ impl OwnPartitions {
             .registry
             .replica(of.id, of.partition)
             .filter(|replica| replica.offsets().has_records(epoch, to) && !replica.may_have_deleted_values())?;
-        let found = replica.read::<Bytes>(range, &self.in_flight).await.ok()??;
+        let found = replica.read::<Bytes>(range, self.response_memory()).await.ok()??;
         let found = replica.offsets().has_records(epoch, to).then_some(found)?;
         if replica.offsets().role.refusal().is_some() {
             // A running truncation may have opened a transaction again. Only the leader can say that a range is empty.
@@ -190,7 +198,7 @@ impl OwnPartitions {
         let mut refusal = None;
         for (head, batches) in payloads {
             let bytes = batches.iter().map(RecordBatch::len).sum();
-            match partition.reserve(bytes, &self.in_flight) {
+            match partition.reserve(bytes, self.request_memory()) {
                 Ok(mut slot) => {
                     slot.known_partitions = head.known_partitions;
                     slot.expected_offset = head.expected_offset;
@@ -243,7 +251,8 @@ impl OwnPartitions {
 
     async fn trim(&self, of: &PartitionRef, before: u64) -> Result<Offset, Error> {
         let trim = async {
-            let turn = Arc::clone(self.registry.trims()).acquire_owned().await.map_err(|_| Error::LeaderUnavailable)?;
+            let trims = self.registry.limits().of(LimitKind::Trims);
+            let turn = self.get(of)?.trim_turn(trims, Instant::now() + WRITE_WAIT).await?;
             self.get(of)?.trim_replicas(before, turn).await
         };
         timeout(WRITE_WAIT, trim).await.unwrap_or(Err(Error::WriteTimeout))

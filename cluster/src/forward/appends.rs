@@ -22,8 +22,8 @@ use tokio::time::{Instant, timeout_at};
 use super::leaders::{LEADER_WAIT, Leaders, Retry};
 use super::messages::{AppendHead, PartitionCall};
 use super::remote_error::RemoteError;
-use crate::admission::{Admission, Permit};
 use crate::append::{Acks, AppendReceipt, AppendReply, Payload, PendingAppend, Redirect};
+use crate::limits::{Limit, LimitKind, Permit};
 use crate::partition::AppendSlot;
 
 /// Appends that wait on one node.
@@ -67,8 +67,8 @@ pub(crate) struct AppendQueues {
 /// Limits on the appends that wait.
 #[derive(Debug)]
 struct Room {
-    appends: Admission,
-    bytes: Admission,
+    appends: Limit,
+    bytes: Limit,
 }
 
 impl Room {
@@ -157,7 +157,7 @@ impl Slot {
         match self {
             Self::Local(slot) => slot.send(payload, bytes, acks),
             Self::Queued(forward, admitted) => {
-                let (reply, result) = AppendReply::new(acks, admitted);
+                let (reply, result) = AppendReply::new(acks, admitted.into());
                 forward.queue(payload, bytes, reply);
                 PendingAppend::new(result)
             }
@@ -177,7 +177,7 @@ impl Forward {
             .admit_for(leader, bytes)
             .map_err(|error| if leader.is_some() { error } else { Error::LeaderUnavailable })?;
 
-        let mut admitted = vec![queues.leaders.own.in_flight.admit(bytes)?];
+        let mut admitted = vec![queues.leaders.own.request_memory().admit(bytes)?];
         admitted.extend(share.into_iter().chain(queues.all.admit(bytes)?));
         Ok(Slot::Queued(self, admitted))
     }
@@ -238,8 +238,8 @@ impl AppendQueues {
     pub(crate) fn new(leaders: Arc<Leaders>, limits: &Limits) -> Arc<Self> {
         let bytes_max = limits.in_flight_bytes / 2;
         let all = Room {
-            appends: Admission::new("requests waiting for other nodes", WAITING_MAX),
-            bytes: Admission::new("bytes waiting for other nodes", bytes_max),
+            appends: Limit::new(LimitKind::Forwarded, WAITING_MAX),
+            bytes: Limit::new(LimitKind::ForwardedBytes, bytes_max),
         };
         let append_bytes_max = limits.body_bytes;
         Arc::new(Self { leaders, all, shares: Mutex::default(), bytes_max, append_bytes_max, queues: Mutex::default() })
@@ -250,11 +250,8 @@ impl AppendQueues {
     fn admit_for(&self, leader: Option<NodeId>, bytes: usize) -> Result<[Permit; 2], Error> {
         let parts = if leader.is_some() { 2 } else { 4 };
         let new = || Room {
-            appends: Admission::new("requests waiting for the partition's leader", WAITING_MAX / parts),
-            bytes: Admission::new(
-                "bytes waiting for the partition's leader",
-                self.append_bytes_max.max(self.bytes_max / parts),
-            ),
+            appends: Limit::new(LimitKind::Forwarded, WAITING_MAX / parts),
+            bytes: Limit::new(LimitKind::ForwardedBytes, self.append_bytes_max.max(self.bytes_max / parts)),
         };
         self.shares.lock().entry(leader).or_insert_with(new).admit(bytes)
     }

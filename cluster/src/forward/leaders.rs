@@ -21,7 +21,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::answers::OwnPartitions;
 use super::messages::{Envelope, PartitionCall, Reply, WRITE_WAIT, decode, encode};
-use crate::admission::Admission;
 use crate::partition::HAND_OVER_MAX;
 use crate::peer::message::{Kind, PeerError, PeerRequest};
 use crate::rates::NodeTraffic;
@@ -94,11 +93,10 @@ impl Leaders {
     pub(crate) fn new(
         registry: Arc<PartitionRegistry>,
         metadata: watch::Receiver<VersionedImage>,
-        in_flight: Admission,
         draining: CancellationToken,
     ) -> Arc<Self> {
         Arc::new(Self {
-            own: OwnPartitions { registry, in_flight, metadata: metadata.clone(), traffic: Mutex::default() },
+            own: OwnPartitions { registry, metadata: metadata.clone(), traffic: Mutex::default() },
             metadata,
             draining,
         })

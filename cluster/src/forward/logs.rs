@@ -310,7 +310,7 @@ impl Log {
         leaders: &Leaders,
     ) -> Result<Option<Found<T>>, Error> {
         let found = match self {
-            Self::Local(partition) => match partition.read(range, &leaders.own.in_flight).await {
+            Self::Local(partition) => match partition.read(range, leaders.own.response_memory()).await {
                 Err(error) if error.is_damage() => {
                     Some(Box::pin(read_elsewhere(partition, range, leaders)).await.ok_or(error)?)
                 }
@@ -350,6 +350,6 @@ async fn read_elsewhere(partition: &Partition, range: ReadRange, leaders: &Leade
         PartitionCall::read(of.clone(), generation, range, markers_end(range, partition.offsets().high_watermark));
 
     let (batches, next) = leaders.read_from_followers(&of, &call).await?;
-    let permit = leaders.own.in_flight.admit(batches.len()).ok()?;
+    let permit = leaders.own.response_memory().admit(batches.len()).ok()?;
     Some((batches.counted(permit), next))
 }

@@ -155,7 +155,7 @@ impl RoutedLog {
         Box::pin(async move {
             let ReadRange { from, max_bytes, .. } = range;
             let markers_end = markers_end(range, self.state().high_watermark);
-            let in_flight = &self.leaders.own.in_flight;
+            let in_flight = self.leaders.own.response_memory();
             let mut retry = Retry::new();
             if from < self.state().log_start {
                 return Ok(None);

@@ -1,15 +1,20 @@
-//! Where the processor-heavy work of requests runs: on the calling thread, on a thread of its own, or on one of as many
-//! threads as the machine has cores.
+//! Where the processor-heavy work of requests runs: on the calling thread, or on one of a limited number of threads.
+
+use std::time::Duration;
 
 use bytes::Bytes;
 use tidegate_model::error::Error;
 use tidegate_model::tasks::run_blocking;
 use tidegate_types::{Codec, StoredBatches};
+use tokio::time::Instant;
 
 use super::Gateway;
+use crate::limits::{LimitKind, Permits};
 
 /// The largest work that runs on the calling thread, in bytes. More would delay other requests.
 const INLINE_BYTES: usize = 256 << 10;
+/// How long work waits for a thread.
+const THREAD_WAIT: Duration = Duration::from_secs(60);
 
 /// How much processor time some work takes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,17 +42,21 @@ impl Gateway {
     /// Runs `job` where it delays no other request.
     ///
     /// # Errors
-    /// [`Error::Internal`] if the job panicked.
+    /// [`Error::Overloaded`] if it has got no thread in time; [`Error::Internal`] if it panicked.
     pub async fn compute<T: Send + 'static>(
         &self,
         work: Work,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Error> {
-        let permit = match work {
+        let kind = match work {
             _ if work.is_inline() => return Ok(job()),
-            Work::Bytes(_) => None,
-            Work::Unpacking => self.broker.pools().core(&self.caller.shares).await,
+            Work::Bytes(_) => LimitKind::Threads,
+            Work::Unpacking => LimitKind::Cores,
         };
+        // The job waits for nothing, so these kinds come last, and the caller may hold any permits.
+        let mut permit = Permits::default();
+        Box::pin(permit.wait(self.limit(kind), 1, Instant::now() + THREAD_WAIT)).await?;
+
         let job = move || {
             let _permit = permit;
             job()

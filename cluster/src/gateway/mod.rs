@@ -66,11 +66,10 @@ pub use self::stats::overview::{GroupOverview, NodeOverview, TopicOverview};
 pub use self::stats::{PartitionStats, TopicStats};
 pub use self::transactions::step::{StepError, StepPart, TransactionStep};
 pub use self::transactions::{BegunTransaction, CommittedTransaction, TransactionOptions};
-use crate::admission::Admission;
 use crate::broker::Broker;
 use crate::caller::Caller;
+use crate::limits::{Limit, LimitKind};
 use crate::partition::Partition;
-use crate::pools::Pool;
 
 /// How long a request waits for the metadata that its client has seen on another node.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(2);
@@ -166,15 +165,19 @@ impl Gateway {
         }
     }
 
-    /// The caller's share of the bytes of all requests that the node is handling. Take the bytes of a body before
-    /// reading it.
-    pub fn in_flight(&self) -> &Admission {
-        self.pool(Pool::Requests)
+    /// The caller's share of the memory for the bodies of requests.
+    pub fn request_memory(&self) -> &Limit {
+        self.limit(LimitKind::Requests)
     }
 
-    /// The caller's share of a pool; for a trusted caller, the whole pool.
-    pub fn pool(&self, pool: Pool) -> &Admission {
-        self.caller.shares.of(pool)
+    /// The caller's share of the memory for responses, and for the records that are read for them.
+    pub fn response_memory(&self) -> &Limit {
+        self.limit(LimitKind::Responses)
+    }
+
+    /// The caller's share of one of the node's limits. A trusted caller has no shares.
+    pub fn limit(&self, kind: LimitKind) -> &Limit {
+        self.caller.shares.of(kind)
     }
 
     /// Whether the node may begin a request that has arrived at `now`. If not, [`Gateway::confirm`] decides.

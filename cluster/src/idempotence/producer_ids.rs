@@ -3,6 +3,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tidegate_model::error::{Error, Violation};
 use tidegate_model::metadata::command::{Command, CommandRejection, CommandResult};
@@ -11,11 +12,14 @@ use tidegate_model::metadata::quorum::MetadataQuorum;
 use tidegate_types::producer_id::{CHECK_BITS, NAMED_IDS, epoch_in_batch, number_of};
 use tidegate_types::{ProducerStamp, limits};
 use tokio::sync::Mutex;
+use tokio::time::timeout;
 
 /// The number of ids that a node claims at once.
 const BLOCK: u32 = 1_000;
 /// How often a change is tried again after another node has changed the same producer.
 const ATTEMPTS_MAX: usize = 10;
+/// How long a request waits for the claims of others. Without a controller, each of them waits for its own timeout.
+const CLAIM_WAIT: Duration = Duration::from_secs(10);
 
 /// An assigned producer id with its first epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -105,7 +109,7 @@ impl ProducerIds {
 
     /// The next number, from a new block if the last one is used up.
     async fn next_number(&self) -> Result<i64, Error> {
-        let mut unused = self.unused.lock().await;
+        let mut unused = timeout(CLAIM_WAIT, self.unused.lock()).await.map_err(|_| Error::NoController)?;
         if let Some(number) = unused.next() {
             return Ok(number);
         }

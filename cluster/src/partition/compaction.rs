@@ -7,9 +7,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tidegate_storage::{Compacted, CompactionResult, CompactionRun, Removal};
 use tidegate_types::ErrorCode;
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 use super::Partition;
+use super::directory_tasks::REMOVAL_WAIT;
+use crate::limits::{LimitKind, Permits};
 
 /// Why a compaction failed.
 #[derive(Debug)]
@@ -25,15 +27,13 @@ impl Partition {
         Arc::clone(self.tasks.stop_compaction())
     }
 
-    /// Compacts the log. Each replacement of files needs a permit of `turns`. Once polled, the compaction runs to its
-    /// end, or until the partition is closed.
+    /// Compacts the log. Once polled, the compaction runs to its end, or until the partition is closed.
     ///
     /// `announce` gets the last tombstone of a segment before it is removed. If it returns false, the compaction is
     /// cancelled.
     pub(crate) async fn compact<F: Future<Output = bool>>(
         self: &Arc<Self>,
         run: CompactionRun,
-        turns: Arc<Semaphore>,
         announce: impl Fn(Removal) -> F + Send + 'static,
     ) -> Result<CompactionResult, CompactionFailure> {
         let partition = Arc::clone(self);
@@ -48,7 +48,7 @@ impl Partition {
                     return Ok(false);
                 }
                 is_installed = false;
-                let has_installed = runtime.block_on(partition.install(compacted, &turns))?;
+                let has_installed = runtime.block_on(partition.install(compacted))?;
                 is_installed = true;
                 Ok(has_installed)
             });
@@ -64,8 +64,15 @@ impl Partition {
 
     /// Replaces segments by a compacted one, and deletes their files. Returns `false` if the log has changed, or is
     /// being closed.
-    async fn install(&self, compacted: Compacted, turns: &Semaphore) -> Result<bool, tidegate_storage::Error> {
-        let Ok(_turn) = turns.acquire().await else { return Ok(false) };
+    async fn install(&self, compacted: Compacted) -> Result<bool, tidegate_storage::Error> {
+        let deadline = Instant::now() + REMOVAL_WAIT;
+        let mut turn = Permits::default();
+        let wait = async {
+            turn.wait(self.context.limits.of(LimitKind::FileRemovals), 1, deadline).await?;
+            turn.wait(&self.segments, 1, deadline).await
+        };
+        let Some(Ok(())) = self.tasks.unless_closing(wait).await else { return Ok(false) };
+
         match self.with_log(move |log| log.install(compacted)).await {
             Ok(Ok(Some(replaced))) => replaced.finish().map(|()| true),
             Ok(Ok(None)) | Err(_) => Ok(false),

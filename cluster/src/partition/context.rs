@@ -6,13 +6,13 @@ use std::time::Duration;
 use tidegate_model::metadata::image::VersionedImage;
 use tidegate_storage::DiskPool;
 use tidegate_types::Clock;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 
 use super::counts::Counts;
 use super::replication::in_sync::Proposals;
 use super::replication::link::Links;
-use crate::admission::Admission;
 use crate::idempotence::MemoryBudget;
+use crate::limits::{Limit, NodeLimits};
 
 /// What a partition uses of its node.
 #[derive(Debug, Clone)]
@@ -28,13 +28,14 @@ pub(crate) struct PartitionContext {
     pub(crate) metadata: watch::Receiver<VersionedImage>,
     pub(crate) counts: Counts,
     /// Counts the appends that the partitions have not answered yet. It has no limit.
-    pub(crate) appends: Admission,
+    pub(crate) appends: Limit,
     /// The sessions with the leaders of the partitions that this node follows.
     pub(crate) links: Arc<Links>,
     /// The changes of in-sync replicas that wait for the controller.
     pub(crate) proposals: Arc<Proposals>,
-    /// The permit to delete files on this node.
-    pub(crate) trims: Arc<Semaphore>,
+    pub(crate) limits: Arc<NodeLimits>,
+    /// The share of the trims for followers that are in sync. Their fetches wait for a trim, and so do producers.
+    pub(crate) urgent_trims: Limit,
     /// Counts the changes of roles on this node, and wakes up those who wait for one.
     pub(crate) role_changes: watch::Sender<u64>,
 }

@@ -8,8 +8,8 @@ use tidegate_model::error::Error;
 use tidegate_types::Offset;
 
 use super::Partition;
-use crate::admission::Admission;
 use crate::faults::FaultKind;
+use crate::limits::Limit;
 use crate::stored::{Batches, ReadRange, find, read};
 
 /// The result of a read.
@@ -30,7 +30,7 @@ impl Partition {
     pub(crate) async fn read<T: Batches>(
         &self,
         range: ReadRange,
-        in_flight: &Admission,
+        in_flight: &Limit,
     ) -> Result<Option<Found<T>>, Error> {
         let found = read::<T>(&self.reader, range, in_flight).await;
         let has_others = !self.offsets().is_sole_replica();

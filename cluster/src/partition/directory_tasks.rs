@@ -8,13 +8,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tidegate_storage::RemovedSegments;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+
+use crate::limits::{Limit, LimitKind, Permits};
 
 /// The most deletions of one partition that wait for `file.delete.delay.ms`. Further files are deleted at once: the
 /// delay only gives operators time to look at them.
 const DELAYED_MAX: usize = 64;
+/// How long a removal of files waits for those of other partitions.
+pub(super) const REMOVAL_WAIT: Duration = Duration::from_secs(3_600);
 
 /// The tasks of one partition. Clones share them.
 #[derive(Debug, Clone)]
@@ -22,12 +26,12 @@ pub(super) struct DirectoryTasks {
     tracker: TaskTracker,
     closing: CancellationToken,
     stop_compaction: Arc<AtomicBool>,
-    delayed: Arc<Semaphore>,
+    delayed: Limit,
 }
 
 impl DirectoryTasks {
     pub(super) fn new() -> Self {
-        let delayed = Arc::new(Semaphore::new(DELAYED_MAX));
+        let delayed = Limit::new(LimitKind::DelayedRemovals, DELAYED_MAX);
         Self {
             tracker: TaskTracker::new(),
             closing: CancellationToken::new(),
@@ -46,6 +50,11 @@ impl DirectoryTasks {
         &self.stop_compaction
     }
 
+    /// Runs `wait` until the partition is being closed.
+    pub(super) async fn unless_closing<T>(&self, wait: impl Future<Output = T>) -> Option<T> {
+        self.closing.run_until_cancelled(wait).await
+    }
+
     /// Ends compaction, and gives up deletions that still wait for their delay.
     pub(super) fn cancel(&self) {
         self.stop_compaction.store(true, Ordering::Relaxed);
@@ -59,23 +68,21 @@ impl DirectoryTasks {
         self.tracker.wait().await;
     }
 
-    /// Deletes files after `delay`. `turn` is the permit to delete files on this node. It is not held during the delay.
-    pub(super) async fn delete(&self, files: RemovedSegments, delay: Duration, mut turn: OwnedSemaphorePermit) {
+    /// Deletes files after `delay`, in turn with the other `removals` of the node.
+    pub(super) async fn delete(&self, files: RemovedSegments, delay: Duration, removals: &Limit) {
         if files.is_empty() {
             return;
         }
         if !delay.is_zero()
-            && let Ok(_delayed) = self.delayed.try_acquire()
+            && let Ok(_delayed) = self.delayed.admit(1)
+            && self.unless_closing(sleep(delay)).await.is_none()
         {
-            let turns = Arc::clone(turn.semaphore());
-            drop(turn);
-            let next_turn = async {
-                tokio::time::sleep(delay).await;
-                turns.acquire_owned().await
-            };
-            let Some(Ok(next)) = self.closing.run_until_cancelled(next_turn).await else { return };
-            turn = next;
+            return;
         }
+
+        // The permit only spares the disk, so the files are deleted without it if the wait ends otherwise.
+        let mut turn = Permits::default();
+        let _ = self.unless_closing(turn.wait(removals, 1, Instant::now() + REMOVAL_WAIT)).await;
         let delete = move || {
             let result = files.remove();
             drop(turn);

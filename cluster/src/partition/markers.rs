@@ -50,7 +50,7 @@ impl Partition {
         self.passes.lock().revoke(marker.producer);
 
         let admitted = vec![self.markers.admit(1)?, self.context.appends.admit(1)?];
-        let (reply, result) = AppendReply::new(Acks::All, admitted);
+        let (reply, result) = AppendReply::new(Acks::All, admitted.into());
         let append = Append::new(Payload::Marker(marker), 0, reply);
         self.mailbox.send(Message::Append(append)).await.map_err(|_| Error::LeaderUnavailable)?;
         let receipt = result.await.unwrap_or(Err(Error::WriteTimeout))?;

@@ -67,19 +67,23 @@ pub(crate) use self::replication::in_sync::Proposals;
 pub use self::role::RoleChange;
 pub(crate) use self::role::{Assignment, OnlineNode};
 pub(crate) use self::sync_pacing::SyncPacing;
-use crate::admission::{Admission, Permit};
 use crate::append::{Acks, Append, AppendReceipt, AppendReply, BatchStamps, Payload, PendingAppend, Redirect};
 use crate::faults::Reporter;
+use crate::limits::{Limit, LimitKind, Permits};
 
 /// The handle of an open partition.
 #[derive(Debug)]
 pub(crate) struct Partition {
     id: TopicPartition,
     mailbox: mpsc::Sender<Message>,
-    bytes: Admission,
-    requests: Admission,
+    /// For appends that are refused if they do not fit.
+    queue: QueueLimits,
+    /// For appends that wait until they fit. With one limit for both, either kind of client could starve the other.
+    in_order_queue: QueueLimits,
+    /// Lets one trim or compaction at a time change the list of segments.
+    segments: Limit,
     /// Markers have their own limit, so that a partition with too many appends still ends its transactions.
-    markers: Admission,
+    markers: Limit,
     passes: Mutex<Passes>,
     standstill: Mutex<Option<Standstill>>,
     config: watch::Sender<TopicConfig>,
@@ -95,6 +99,22 @@ pub(crate) struct Partition {
     reporter: Reporter,
     continuity: Mutex<Continuity>,
     latest_role: Mutex<Option<LatestRole>>,
+}
+
+/// The limits on the appends that wait for a partition.
+#[derive(Debug)]
+struct QueueLimits {
+    requests: Limit,
+    bytes: Limit,
+}
+
+impl QueueLimits {
+    fn new(limits: &Limits) -> Self {
+        Self {
+            requests: Limit::new(LimitKind::PartitionRequests, limits.partition_in_flight_requests),
+            bytes: Limit::new(LimitKind::PartitionBytes, limits.partition_in_flight_bytes),
+        }
+    }
 }
 
 /// A last stable offset that has kept a commit waiting.
@@ -115,7 +135,7 @@ struct LatestRole {
 /// makes sure that the request is queued everywhere or nowhere.
 #[derive(Debug)]
 pub(crate) struct AppendSlot {
-    admitted: Vec<Permit>,
+    admitted: Permits,
     place: mpsc::OwnedPermit<Message>,
     /// Takes the append if the leadership ends before it is written.
     pub(crate) redirect: Option<Box<dyn Redirect>>,
@@ -144,7 +164,7 @@ impl Partition {
         context: PartitionContext,
         reporter: Reporter,
     ) -> Arc<Self> {
-        let (mailbox, inbox) = mpsc::channel(2 * limits.partition_in_flight_requests + MAILBOX_RESERVE);
+        let (mailbox, inbox) = mpsc::channel(3 * limits.partition_in_flight_requests + MAILBOX_RESERVE);
         let reader = log.reader();
         let compactor = log.compactor();
         let keys = log.producers().keys().clone();
@@ -165,9 +185,10 @@ impl Partition {
         let partition = Arc::new(Self {
             id,
             mailbox,
-            bytes: Admission::new("bytes waiting for the partition", limits.partition_in_flight_bytes),
-            requests: Admission::new("requests waiting for the partition", limits.partition_in_flight_requests),
-            markers: Admission::new("markers waiting for the partition", limits.partition_in_flight_requests),
+            queue: QueueLimits::new(limits),
+            in_order_queue: QueueLimits::new(limits),
+            segments: Limit::new(LimitKind::Segments, 1),
+            markers: Limit::new(LimitKind::Markers, limits.partition_in_flight_requests),
             passes: Mutex::default(),
             standstill: Mutex::default(),
             config,
@@ -232,29 +253,36 @@ impl Partition {
     ///
     /// # Errors
     /// [`Error::Overloaded`], or [`Error::LeaderUnavailable`] if the partition is closed.
-    pub(crate) fn reserve(&self, bytes: usize, node: &Admission) -> Result<AppendSlot, Error> {
+    pub(crate) fn reserve(&self, bytes: usize, node: &Limit) -> Result<AppendSlot, Error> {
         // The node counts the records until they are written: the client may disconnect before.
-        self.slot(vec![
+        let admitted = vec![
             node.admit(bytes)?,
-            self.bytes.admit(bytes)?,
-            self.requests.admit(1)?,
+            self.queue.bytes.admit(bytes)?,
+            self.queue.requests.admit(1)?,
             self.context.appends.admit(1)?,
-        ])
+        ];
+        self.slot(admitted.into())
     }
 
-    /// As [`Partition::reserve`], but waits for the room. The append is [in order](Append::is_in_order).
-    pub(crate) async fn reserve_in_order(&self, bytes: usize, node: &Admission) -> Result<AppendSlot, Error> {
-        // The node's room comes last, so that a wait for one slow partition holds none of it.
-        let slot = self.slot(vec![
-            self.requests.wait_for(1).await,
-            self.bytes.wait_for(bytes).await,
-            node.wait_for(bytes).await,
-            self.context.appends.admit(1)?,
-        ])?;
-        Ok(AppendSlot { is_in_order: true, ..slot })
+    /// Waits for room for an append that is [in order](Append::is_in_order). The permits of its `request` count its
+    /// memory for the node, so the append keeps them until it is written.
+    ///
+    /// # Errors
+    /// As [`Partition::reserve`].
+    pub(crate) async fn reserve_in_order(
+        &self,
+        bytes: usize,
+        request: &Arc<Permits>,
+        deadline: Instant,
+    ) -> Result<AppendSlot, Error> {
+        let mut admitted = Permits::within(request);
+        admitted.wait(&self.in_order_queue.requests, 1, deadline).await?;
+        admitted.wait(&self.in_order_queue.bytes, bytes, deadline).await?;
+        admitted.push(self.context.appends.admit(1)?);
+        Ok(AppendSlot { is_in_order: true, ..self.slot(admitted)? })
     }
 
-    fn slot(&self, admitted: Vec<Permit>) -> Result<AppendSlot, Error> {
+    fn slot(&self, admitted: Permits) -> Result<AppendSlot, Error> {
         let place = self.mailbox.clone().try_reserve_owned().map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => Error::Overloaded { what: "the partition's mailbox" },
             mpsc::error::TrySendError::Closed(_) => Error::LeaderUnavailable,
@@ -278,7 +306,9 @@ impl Partition {
     /// # Errors
     /// The errors that an append with these stamps gets. If the write of the copy fails, its error.
     pub(crate) async fn find_duplicate(&self, stamps: BatchStamps) -> Result<Option<AppendReceipt>, Error> {
-        let slot = self.slot(vec![self.bytes.admit(size_of_val(stamps.as_slice()))?, self.requests.admit(1)?])?;
+        let slot = self.slot(
+            vec![self.queue.bytes.admit(size_of_val(stamps.as_slice()))?, self.queue.requests.admit(1)?].into(),
+        )?;
         let (reply, result) = AppendReply::new(Acks::All, slot.admitted);
         slot.place.send(Message::Append(Append::lookup(stamps, reply)));
         // The partition was closed before the lookup was answered.

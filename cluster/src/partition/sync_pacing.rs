@@ -10,7 +10,7 @@ use std::time::Duration;
 use tidegate_storage::SyncObserver;
 
 use super::counts::Counts;
-use crate::admission::Admission;
+use crate::limits::Limit;
 
 /// About half of the processor time that the smallest produce takes.
 const INTERVAL_PER_APPEND: Duration = Duration::from_micros(16);
@@ -21,7 +21,7 @@ const INTERVAL_MAX: Duration = Duration::from_millis(1);
 pub(crate) struct SyncPacing {
     pub(crate) counts: Counts,
     /// The appends that the node's partitions have not answered yet.
-    pub(crate) appends: Admission,
+    pub(crate) appends: Limit,
     pub(crate) cores: NonZeroU32,
 }
 
@@ -39,6 +39,7 @@ impl SyncObserver for SyncPacing {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::LimitKind;
 
     /// The interval grows with the appends for each core, up to a millisecond.
     #[test]
@@ -46,7 +47,7 @@ mod tests {
         let interval = |(appends, cores)| {
             let counts = Counts::new();
             let cores = NonZeroU32::new(cores).unwrap();
-            let pacing = SyncPacing { counts, appends: Admission::new("tests", usize::MAX), cores };
+            let pacing = SyncPacing { counts, appends: Limit::new(LimitKind::Requests, usize::MAX), cores };
             let _under_way = pacing.appends.admit(appends).unwrap();
             pacing.journal_interval().as_micros()
         };

@@ -43,10 +43,11 @@ impl Fixture {
             memory: Arc::clone(&memory),
             metadata: watch::channel(VersionedImage::default()).1,
             counts: Counts::new(),
-            appends: Admission::new("tests", usize::MAX),
+            appends: Limit::new(LimitKind::Requests, usize::MAX),
             links: super::replication::link::Links::none(),
             proposals: Arc::default(),
-            trims: Arc::new(tokio::sync::Semaphore::new(1)),
+            limits: Arc::new(crate::limits::NodeLimits::new(&Limits::default(), 1)),
+            urgent_trims: Limit::new(LimitKind::Trims, 1),
             role_changes: watch::Sender::new(0),
         };
         let reporter =
@@ -78,7 +79,7 @@ impl Fixture {
             set.push(self.clock.wall(), Encoding::Text, None, Some(b"v"), [].into_iter()).unwrap();
         }
         let payload = Payload::Records { set: set.finish(), producer: Some(stamp(key)) };
-        self.partition.reserve(100, &Admission::new("tests", 100)).unwrap().send(payload, 100, Acks::All)
+        self.partition.reserve(100, &Limit::new(LimitKind::Requests, 100)).unwrap().send(payload, 100, Acks::All)
     }
 
     async fn find(&self, key: i64) -> Result<Option<u64>, Error> {

@@ -10,18 +10,32 @@ use tidegate_model::error::{Error, RangeReason, TransactionError};
 use tidegate_model::tasks::spawn;
 use tidegate_storage::{ExpiredSegments, PartitionLog, RemovedSegments, RetentionHold, RetentionPolicy};
 use tidegate_types::{Offset, TopicPartition};
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use super::{Partition, PartitionOffsets};
+use crate::limits::{Limit, LimitKind, Permits};
 
 impl Partition {
-    /// Removes the records before the offset `before`. Returns the new start of the log, which may be later. `turn` is
-    /// returned when the files are deleted. Once polled, the trim runs to its end, also if the caller stops waiting.
+    /// Waits for the permits of a trim. A node runs one trim at a time, because the log starts of all partitions are in
+    /// one file. `trims` is the caller's share of that limit.
+    ///
+    /// # Errors
+    /// [`Error::Overloaded`] at the deadline.
+    pub(crate) async fn trim_turn(&self, trims: &Limit, deadline: Instant) -> Result<Permits, Error> {
+        let mut turn = Permits::default();
+        turn.wait(&self.segments, 1, deadline).await?;
+        turn.wait(trims, 1, deadline).await?;
+        Ok(turn)
+    }
+
+    /// Removes the records before the offset `before`. Returns the new start of the log, which may be later. Once
+    /// polled, the trim runs to its end, also if the caller stops waiting.
     ///
     /// # Errors
     /// [`Error::OffsetOutOfRange`] beyond the high watermark; [`Error::LeaderUnavailable`] if the partition is closed;
     /// the disk's error. [`Error::WriteOutcomeUnknown`] if the log may have been trimmed.
-    pub(crate) async fn trim(self: &Arc<Self>, before: u64, turn: OwnedSemaphorePermit) -> Result<Offset, Error> {
+    pub(crate) async fn trim(self: &Arc<Self>, before: u64, turn: Permits) -> Result<Offset, Error> {
         let offsets = self.watch();
         let trim = move |log: &mut PartitionLog| {
             let to = trim_target(before, log.log_start(), offsets.borrow().high_watermark)?;
@@ -36,11 +50,7 @@ impl Partition {
     /// # Errors
     /// Also [`Error::WriteOutcomeUnknown`] if the leadership ends before: the next leader may still have the records.
     /// [`TransactionError::Conflict`] beyond the last stable offset.
-    pub(crate) async fn trim_replicas(
-        self: &Arc<Self>,
-        before: u64,
-        turn: OwnedSemaphorePermit,
-    ) -> Result<Offset, Error> {
+    pub(crate) async fn trim_replicas(self: &Arc<Self>, before: u64, turn: Permits) -> Result<Offset, Error> {
         let PartitionOffsets { role, high_watermark, last_stable, .. } = self.offsets();
         let mut offsets = self.watch();
         if role.refusal().is_some() {
@@ -58,9 +68,9 @@ impl Partition {
         if ended.is_ok_and(|now| now.role == role) { Ok(start) } else { Err(Error::WriteOutcomeUnknown) }
     }
 
-    /// Removes the records that the topic's config no longer keeps. Returns when that is durable, or has failed. `turn`
-    /// is returned then, or when the files are deleted. Once polled, it runs to its end.
-    pub(crate) async fn expire(self: &Arc<Self>, hold: Option<RetentionHold>, turn: OwnedSemaphorePermit) {
+    /// Removes the records that the topic's config no longer keeps. Returns when that is durable, or has failed. Once
+    /// polled, it runs to its end.
+    pub(crate) async fn expire(self: &Arc<Self>, hold: Option<RetentionHold>, turn: Permits) {
         let offsets = self.watch();
         let config = self.config.subscribe();
         let clock = Arc::clone(&self.context.clock);
@@ -86,7 +96,7 @@ impl Partition {
         self: &Arc<Self>,
         trim: impl FnOnce(&mut PartitionLog) -> Result<(T, Option<RemovedSegments>), Error> + Send + 'static,
         delay: Duration,
-        turn: OwnedSemaphorePermit,
+        turn: Permits,
     ) -> Result<T, Error> {
         let partition = Arc::clone(self);
         let (reply, result) = oneshot::channel();
@@ -98,7 +108,10 @@ impl Partition {
                 )
             });
             let trimmed = trimmed.await.flatten();
+            drop(turn);
+
             let tasks = partition.tasks.clone();
+            let removals = partition.context.limits.of(LimitKind::FileRemovals).clone();
             // A handle would keep the partition open during the delay.
             drop(partition);
             match trimmed {
@@ -106,7 +119,7 @@ impl Partition {
                     // The caller may have stopped waiting.
                     let _ = reply.send(Ok(result));
                     if let Some(removed) = removed {
-                        tasks.delete(removed, delay, turn).await;
+                        tasks.delete(removed, delay, &removals).await;
                     }
                 }
                 Err(error) => _ = reply.send(Err(error)),

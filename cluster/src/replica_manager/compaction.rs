@@ -79,7 +79,7 @@ impl PartitionRegistry {
         };
         let partition = candidate.partition.id();
         let start = std::time::Instant::now();
-        match candidate.partition.compact(run, Arc::clone(&self.trims), announce).await {
+        match candidate.partition.compact(run, announce).await {
             Ok(CompactionResult::Done(report)) => {
                 let seconds = start.elapsed();
                 metrics::counter!("tidegate_compaction_rounds_total").increment(1);

@@ -17,16 +17,16 @@ use tidegate_model::metadata::image::{Topic, VersionedImage};
 use tidegate_storage::io::DiskSpace;
 use tidegate_storage::{DiskPool, Store};
 use tidegate_types::{Clock, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId};
-use tokio::sync::{Mutex, Semaphore, watch};
+use tokio::sync::{Mutex, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::removal::Deletions;
 use super::session::FetchSessions;
-use crate::admission::Admission;
 use crate::config::BrokerConfig;
 use crate::faults::Faults;
 use crate::idempotence::MemoryBudget;
+use crate::limits::{Limit, LimitKind, NodeLimits};
 use crate::partition::replication::link::Links;
 use crate::partition::{Counts, Partition, PartitionContext, Proposals, SyncPacing};
 use crate::peer::Transport;
@@ -107,9 +107,6 @@ pub(crate) struct PartitionRegistry {
     /// The replicas of each node that this node is creating, and that the metadata may not list yet.
     pub(super) planned:
         parking_lot::Mutex<BTreeMap<(NodeId, Option<tidegate_model::security::principal::Principal>), usize>>,
-    /// Trims, retention and compaction take turns: the checkpoints of all partitions are in shared files, and removing
-    /// files loads the disk.
-    pub(super) trims: Arc<Semaphore>,
     /// Whom retention asks.
     pub(super) holders: OnceLock<Holders>,
     /// The sessions of the nodes that follow partitions of this node.
@@ -139,7 +136,7 @@ impl PartitionRegistry {
         transport: Arc<dyn Transport>,
     ) -> Result<Arc<Self>, Error> {
         let counts = Counts::new();
-        let appends = Admission::new("appends", usize::MAX);
+        let appends = Limit::new(LimitKind::Appends, usize::MAX);
         let cores = std::thread::available_parallelism()
             .ok()
             .and_then(|cores| cores.try_into().ok())
@@ -150,7 +147,7 @@ impl PartitionRegistry {
             path: store.root().to_owned(),
             source,
         })?;
-        let trims = Arc::new(Semaphore::new(1));
+        let limits = Arc::new(NodeLimits::new(&config.limits, cores.get() as usize));
         let node = NodeIdentity { node_id: config.node_id, store_id: store.identity().directory_id };
         let context = PartitionContext {
             disk: Arc::new(disk),
@@ -163,7 +160,8 @@ impl PartitionRegistry {
             appends,
             links: Links::new(transport, node, metadata.clone()),
             proposals: Arc::default(),
-            trims: Arc::clone(&trims),
+            urgent_trims: limits.of(LimitKind::Trims).share(),
+            limits,
             role_changes: watch::Sender::new(0),
         };
         Ok(Arc::new(Self {
@@ -179,7 +177,6 @@ impl PartitionRegistry {
             version: watch::channel(0).0,
             unopened: AtomicUsize::new(0),
             planned: parking_lot::Mutex::default(),
-            trims,
             holders: OnceLock::new(),
             sessions: FetchSessions::default(),
             closed_in: parking_lot::Mutex::default(),
@@ -196,9 +193,9 @@ impl PartitionRegistry {
         &self.faults
     }
 
-    /// The permit that a trim needs: only one runs at a time.
-    pub(crate) fn trims(&self) -> &Arc<Semaphore> {
-        &self.trims
+    /// The limits of this node.
+    pub(crate) fn limits(&self) -> &NodeLimits {
+        &self.context.limits
     }
 
     /// Finds an open partition that this node leads: the metadata says so, and so does its role. A replaced leader

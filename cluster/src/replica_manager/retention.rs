@@ -1,19 +1,25 @@
 //! Retention: checks every open partition, one after the other, for segments that the topic's config no longer keeps.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use tidegate_model::metadata::image::Topic;
 use tidegate_storage::{RetentionHold, RetentionPolicy};
 use tokio::time::{Instant, sleep_until};
 
 use super::registry::{AskHolds, Holders, Holds, PartitionRegistry};
-use crate::partition::RoleChange;
+use crate::limits::LimitKind;
+use crate::partition::{Partition, RoleChange};
 
 /// The interval at which the wall clock is compared with the monotonic clock.
 const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A larger change of the difference between the clocks means that the wall clock was set, in ms.
 const CLOCK_JUMP_MS: u64 = 1_000;
+/// How long a partition waits for other trims. After that it is left for the next check.
+const TRIM_WAIT: Duration = Duration::from_secs(60);
 
 impl PartitionRegistry {
     /// Sets who is asked before records are deleted for their age.
@@ -40,32 +46,45 @@ impl PartitionRegistry {
     }
 
     /// Checks all partitions once. A partition without expired segments is only read. The others are trimmed one at a
-    /// time.
+    /// time. The queues of all topics are asked together, so that a slow coordinator delays no other topic.
     pub(crate) async fn apply_retention(&self) {
-        let mut holds = HashMap::<_, Holds>::new();
+        let mut expired = BTreeMap::<_, (Arc<Topic>, Vec<_>)>::new();
         for (topic, partition) in self.all_open() {
-            let has_expired = |hold| {
-                let offsets = partition.offsets();
-                let policy = RetentionPolicy { hold, ..RetentionPolicy::from(&topic.config) };
-                let now = self.context.clock.moment();
-                // A follower removes what its leader has removed.
-                matches!(offsets.role, RoleChange::Leading { .. })
-                    && partition.reader().has_expired(offsets.log_end, offsets.last_stable, &policy, now)
-            };
-
-            if has_expired(None) {
-                if let Some(Holders(ask)) = self.holders.get().filter(|_| !holds.contains_key(&topic.id)) {
-                    holds.insert(topic.id, ask(Arc::clone(&topic)).await);
-                }
-                let from = holds.get(&topic.id).and_then(|holds| holds.get(&partition.id().partition));
-                let hold = from.map(|from| RetentionHold { from: *from, ms: topic.config.queue_hold_ms });
-                if has_expired(hold) {
-                    let Ok(turn) = Arc::clone(&self.trims).acquire_owned().await else { return };
-                    partition.expire(hold, turn).await;
-                }
+            if self.has_expired(&topic, &partition, None) {
+                expired.entry(topic.id).or_insert_with(|| (topic, Vec::new())).1.push(partition);
             }
             // Thousands of partitions without expired segments must not block the thread's other tasks.
             tokio::task::yield_now().await;
         }
+
+        let ask = async |(topic, partitions): (Arc<Topic>, Vec<Arc<Partition>>)| {
+            let holds = match self.holders.get() {
+                Some(Holders(ask)) => ask(Arc::clone(&topic)).await,
+                None => Holds::new(),
+            };
+            (topic, partitions, holds)
+        };
+        let mut asked = FuturesUnordered::from_iter(expired.into_values().map(ask));
+        while let Some((topic, partitions, holds)) = asked.next().await {
+            for partition in partitions {
+                let from = holds.get(&partition.id().partition);
+                let hold = from.map(|from| RetentionHold { from: *from, ms: topic.config.queue_hold_ms });
+                let trims = self.limits().of(LimitKind::Trims);
+                if self.has_expired(&topic, &partition, hold)
+                    && let Ok(turn) = partition.trim_turn(trims, Instant::now() + TRIM_WAIT).await
+                {
+                    partition.expire(hold, turn).await;
+                }
+            }
+        }
+    }
+
+    fn has_expired(&self, topic: &Topic, partition: &Partition, hold: Option<RetentionHold>) -> bool {
+        let offsets = partition.offsets();
+        let policy = RetentionPolicy { hold, ..RetentionPolicy::from(&topic.config) };
+        let now = self.context.clock.moment();
+        // A follower removes what its leader has removed.
+        matches!(offsets.role, RoleChange::Leading { .. })
+            && partition.reader().has_expired(offsets.log_end, offsets.last_stable, &policy, now)
     }
 }

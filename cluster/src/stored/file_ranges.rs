@@ -2,8 +2,11 @@
 
 use std::sync::Arc;
 
+use tidegate_model::error::Error;
 use tidegate_model::tasks::run_blocking;
 use tidegate_storage::FileRange;
+
+use crate::limits::Limit;
 
 /// Copying this many bytes takes about as long as sending one more range.
 const SMALL_RANGE_BYTES: u64 = 32 << 10;
@@ -21,6 +24,20 @@ impl FileRanges {
     pub(crate) fn new(ranges: Vec<FileRange>) -> Self {
         let bytes = ranges.iter().map(FileRange::bytes).sum();
         Self { ranges: ranges.into(), bytes }
+    }
+
+    /// Counts the files of sealed segments in `limit`, until the last piece of the ranges is dropped. Returns their
+    /// number. One read counts for half of the limit at most, so that it always fits when it is alone.
+    ///
+    /// # Errors
+    /// [`Error::Overloaded`].
+    pub fn count_files(&mut self, limit: &Limit) -> Result<usize, Error> {
+        let files = FileRange::sealed_files(&self.ranges);
+        if files > 0 {
+            let permit = Arc::new(limit.admit(files.min(limit.whole().size() / 2))?);
+            self.ranges = self.ranges.iter().map(|range| range.keeping(Arc::clone(&permit) as _)).collect();
+        }
+        Ok(files)
     }
 
     /// The length of all ranges together, in bytes.

@@ -7,7 +7,7 @@ use tidegate_storage::{Isolation, Located, LogReader, ReadMode, ReadResult};
 use tidegate_types::Offset;
 
 use super::file_ranges::FileRanges;
-use crate::admission::{Admission, Permit};
+use crate::limits::{Limit, Permit};
 
 /// The batches with offsets in `[from, to)`: up to `max_bytes`, but at least one unless that is aborted.
 #[derive(Debug, Clone, Copy)]
@@ -151,7 +151,7 @@ impl AsRef<[u8]> for CountedBytes {
 pub(crate) async fn read<T: Batches>(
     reader: &LogReader,
     range: ReadRange,
-    in_flight: &Admission,
+    in_flight: &Limit,
 ) -> Result<Option<(T, Offset)>, Error> {
     let bytes_left = usize::try_from(reader.bytes_from(range.from)).unwrap_or(usize::MAX);
     let mut permit = in_flight.admit(T::memory(bytes_left.min(range.max_bytes)))?;

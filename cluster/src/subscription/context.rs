@@ -8,15 +8,12 @@ use tidegate_types::Clock;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::admission::Admission;
 use crate::forward::{Leaders, Log, Logs};
 use crate::standing::Standing;
 
 /// The parts of the node that reads use.
 #[derive(Debug)]
 pub(crate) struct FetchContext {
-    /// Counts the bytes that are read into memory.
-    pub(crate) in_flight: Admission,
     pub(crate) leaders: Arc<Leaders>,
     pub(crate) logs: Logs,
     pub(crate) standing: Arc<Standing>,

@@ -13,7 +13,7 @@ use tidegate_model::error::Error;
 use tidegate_types::{BatchError, Offset, StoredBatches};
 
 use super::log_handle::LogVersion;
-use crate::admission::{Admission, Permit};
+use crate::limits::{Limit, Permit};
 
 /// The memory of one index.
 const INDEX_BYTES: usize = 64 << 20;
@@ -54,12 +54,12 @@ impl KeyIndexes {
         log: LogVersion,
         log_start: Offset,
         from: Offset,
-        memory: &Admission,
+        memory: &Limit,
     ) -> Result<SharedIndex, Error> {
         let new = |start| Ok::<_, Error>(Arc::new(tokio::sync::Mutex::new(KeyIndex::new(start, INDEX_BYTES, memory)?)));
         let shared = {
             let mut kept = self.kept.lock();
-            let is_crowded = || memory.whole().used() > memory.whole().limit() / 2;
+            let is_crowded = || memory.whole().used() > memory.whole().size() / 2;
             if is_crowded() {
                 kept.retain(|version, index| *version == log || Arc::strong_count(index) > 1 || !is_crowded());
             }
@@ -90,7 +90,7 @@ struct LatestRecord {
 }
 
 impl KeyIndex {
-    fn new(start: Offset, bytes_max: usize, memory: &Admission) -> Result<Self, Error> {
+    fn new(start: Offset, bytes_max: usize, memory: &Limit) -> Result<Self, Error> {
         Ok(Self { start, end: start, latest: HashMap::new(), memory: memory.admit(size_of::<Self>())?, bytes_max })
     }
 
@@ -129,12 +129,7 @@ impl KeyIndex {
     ///
     /// # Errors
     /// [`Error::Overloaded`].
-    pub(crate) fn offsets(
-        &self,
-        from: Offset,
-        with_tombstones: bool,
-        lists: &Admission,
-    ) -> Result<LatestOffsets, Error> {
+    pub(crate) fn offsets(&self, from: Offset, with_tombstones: bool, lists: &Limit) -> Result<LatestOffsets, Error> {
         let wanted =
             self.latest.values().filter(|record| record.offset >= from && (with_tombstones || !record.is_tombstone));
         let mut offsets: Vec<_> = wanted.map(|record| record.offset).collect();
@@ -156,6 +151,7 @@ mod tests {
     use tidegate_types::{Encoding, Record, Timestamp};
 
     use super::*;
+    use crate::limits::LimitKind;
 
     proptest! {
         /// A reader that applies the latest records part by part has the state of one that applies all, however small
@@ -178,7 +174,7 @@ mod tests {
                 excerpt.put_record(&mut encoded, &record);
             }
             excerpt.put_batch(&mut batch, &encoded, (0..log.len()).map(|n| (offset(n), timestamp)));
-            let memory = Admission::new("test", usize::MAX);
+            let memory = Limit::new(LimitKind::Requests, usize::MAX);
             let mut next = Offset::ZERO;
             let mut sent = Vec::new();
             while next < offset(log.len()) {

@@ -49,6 +49,7 @@ impl Values<'_> {
             produce_timeout_ms: self.number("limit.produce.timeout.ms"),
             connections: self.number("limit.connections"),
             partitions: self.number("limit.partitions"),
+            ..Limits::default()
         }
     }
 }

@@ -8,7 +8,7 @@ use std::collections::HashSet;
 use std::fmt::{Display, Write as _};
 
 use metrics_exporter_prometheus::PrometheusHandle;
-use tidegate_cluster::{Gateway, GroupLag, GroupStats, QueueFigures, QueueOverview, TopicStats};
+use tidegate_cluster::{Gateway, GroupLag, GroupStats, LimitKind, QueueFigures, QueueOverview, TopicStats};
 use tidegate_model::queues::End;
 use tidegate_types::metric;
 
@@ -35,7 +35,7 @@ pub(super) fn text(
     let (listed, unlisted) = topics.split_at(topics.len().min(TOPICS_MAX));
     let partitions = |topics: &[TopicStats]| topics.iter().map(|topic| topic.partitions.len()).sum::<usize>();
     let count = |count: usize| count as f64;
-    metrics::gauge!("tidegate_in_flight_bytes").set(count(broker.map_or(0, |broker| broker.in_flight().used())));
+    metrics::gauge!("tidegate_in_flight_bytes").set(count(broker.map_or(0, in_flight_bytes)));
     metrics::gauge!("tidegate_unlisted_topics").set(count(unlisted.len()));
     metrics::gauge!("tidegate_unlisted_groups").set(count(groups.unlisted));
     metrics::gauge!("tidegate_unlisted_queues").set(count(queues.len().saturating_sub(QUEUES_MAX)));
@@ -52,6 +52,13 @@ pub(super) fn text(
     }
     page.complete();
     page.0
+}
+
+/// The memory of the requests and responses of both protocols.
+fn in_flight_bytes(broker: &Gateway) -> usize {
+    use LimitKind::*;
+    let kinds = [Requests, Responses, KafkaFrames, KafkaReserve, KafkaRequests, KafkaResponses];
+    kinds.into_iter().map(|kind| broker.limit(kind).whole().used()).sum()
 }
 
 /// The name of a group or a queue can have any character but control characters.

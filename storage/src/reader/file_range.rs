@@ -3,6 +3,7 @@
 //! [`LogReader::locate`] finds the batches for a range of offsets, in one or more segments. It reads only the headers
 //! at both ends. A [`FileRange`] keeps its file open, so a deleted segment can still be read through it.
 
+use std::any::Any;
 use std::io;
 use std::ops::{ControlFlow, Range};
 use std::os::fd::BorrowedFd;
@@ -26,6 +27,9 @@ pub struct FileRange {
     file: Arc<dyn File>,
     position: u64,
     bytes: u64,
+    /// Whether the file is that of a sealed segment. The log itself does not keep such a file open.
+    is_sealed: bool,
+    _guard: Option<Arc<dyn Any + Send + Sync>>,
 }
 
 /// The distance of the pages that are checked for being cached. Pages are cached and dropped in long runs, so samples
@@ -37,6 +41,21 @@ const AHEAD_BYTES: u64 = 4 << 20;
 const SCRATCH_BYTES: usize = 128 << 10;
 
 impl FileRange {
+    fn new(segment: &Segment, opened: &OpenSegment, position: u64, bytes: u64) -> Self {
+        Self { file: Arc::clone(&opened.file), position, bytes, is_sealed: segment.is_sealed(), _guard: None }
+    }
+
+    /// The number of files that only these ranges may keep open. The ranges are in the order of their log.
+    pub fn sealed_files(ranges: &[Self]) -> usize {
+        ranges.chunk_by(Self::shares_file_with).filter(|ranges| ranges[0].is_sealed).count()
+    }
+
+    /// The same range, which also keeps `guard` for as long as it or a part of it keeps the file.
+    #[must_use]
+    pub fn keeping(&self, guard: Arc<dyn Any + Send + Sync>) -> Self {
+        Self { _guard: Some(guard), ..self.clone() }
+    }
+
     /// The position of the first byte in the file.
     pub fn position(&self) -> u64 {
         self.position
@@ -54,7 +73,7 @@ impl FileRange {
 
     /// Removes the first `bytes` bytes, or all if there are fewer, and returns them as a range.
     pub fn split_front(&mut self, bytes: u64) -> Self {
-        let front = Self { file: Arc::clone(&self.file), position: self.position, bytes: bytes.min(self.bytes) };
+        let front = Self { bytes: bytes.min(self.bytes), ..self.clone() };
         self.position += front.bytes;
         self.bytes -= front.bytes;
         front
@@ -243,7 +262,7 @@ impl LogReader {
             };
             let bytes = part.end - part.begin;
             if bytes > 0 {
-                ranges.push(FileRange { file: Arc::clone(&opened.file), position: part.begin, bytes });
+                ranges.push(FileRange::new(segment, &opened, part.begin, bytes));
                 next_offset = part.next_offset;
                 room = room.saturating_sub(bytes);
             }
@@ -279,7 +298,7 @@ impl LogReader {
             while position < headers.end {
                 let Some(header) = headers.at(position)? else { return Ok(false) };
                 let bytes = header.total_bytes() as u64;
-                let place = FileRange { file: Arc::clone(&opened.file), position, bytes };
+                let place = FileRange::new(segment, &opened, position, bytes);
                 if header.first_offset() >= offsets.end || visit(&header, place).is_break() {
                     return Ok(true);
                 }

@@ -154,6 +154,10 @@ impl Segment {
         }
     }
 
+    pub(crate) fn is_sealed(&self) -> bool {
+        matches!(self.body, Body::Sealed(_))
+    }
+
     /// The open file with its indexes, if it is open. Otherwise [`Segment::open`] has to wait for the disk.
     pub(crate) fn if_open(&self) -> Option<Arc<OpenSegment>> {
         match &self.body {

@@ -18,7 +18,7 @@ fn partitions_leave_room_for_connections() {
     let limits = http::get(address, "/v1/limits").unwrap().json();
     let connections = limits["connections"].as_u64().unwrap();
     let partitions = limits["partitions"].as_u64().unwrap();
-    assert_eq!((connections, partitions), (150, 150), "400 files: 100 of its own, and equal shares");
+    assert_eq!((connections, partitions), (132, 132), "400 files: 100 of its own, 18 each for responses and pushes");
     let create = |name: &str, partitions: u64| {
         let answer = Request::json("/v1/topics", json!({"name": name, "partitions": partitions}).to_string())
             .send(address)

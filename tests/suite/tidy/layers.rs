@@ -55,11 +55,11 @@ fn modules_use_only_lower_layers() {
     let planted = [
         ("cluster/src/append.rs", "use crate::partition::Partition;"),
         // The root re-exports a name of a higher layer.
-        ("cluster/src/pools.rs", "fn f(_: crate::Gateway) {}"),
+        ("cluster/src/limits/node.rs", "fn f(_: crate::Gateway) {}"),
         // The file only re-exports the name.
         ("cluster/src/stored/mod.rs", "pub use super::subscription::Fetched;"),
         // The name is of a lower layer, but the path leads through a higher one.
-        ("cluster/src/admission.rs", "use crate::broker::Admission;"),
+        ("cluster/src/limits/kind.rs", "use crate::broker::Limit;"),
     ];
     for (file, line) in planted {
         sources.get_mut(file).unwrap().push_str(line);

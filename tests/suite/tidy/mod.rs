@@ -77,7 +77,7 @@ const FORBIDDEN_DEPENDENCIES: [(&str, &[&str]); 12] = [
 ];
 
 /// Names that only some files may use (prefixes of their paths), and why.
-const RESTRICTED_NAMES: [(&str, &[&str], &str); 8] = [
+const RESTRICTED_NAMES: [(&str, &[&str], &str); 9] = [
     (
         "fs",
         &[
@@ -99,6 +99,7 @@ const RESTRICTED_NAMES: [(&str, &[&str], &str); 8] = [
     ),
     ("SystemTime::now", &["types/src/time/mod.rs"], "time is passed as an argument"),
     ("StatusCode", &["api/", "client/", "tests/"], "only the API and the client know HTTP"),
+    ("Semaphore", &["client/", "tests/"], "a node has one mechanism for limits, `cluster/src/limits`"),
     ("debug_assert!", &[], "no build profile compiles it"),
     ("debug_assert_eq!", &[], "no build profile compiles it"),
     ("debug_assert_ne!", &[], "no build profile compiles it"),
@@ -223,7 +224,7 @@ fn crates_use_allowed_crates() {
 /// Files, the wall clock and status codes are used only in their places, and some macros nowhere.
 #[test]
 fn names_stay_in_their_places() {
-    let bad = "use std::{fs, io};\nfn f() { SystemTime::now(); StatusCode::OK; debug_assert!(true); debug_assert_eq!(1, 1); debug_assert_ne!(1, 2); OpenOptions::new(); todo!() }";
+    let bad = "use std::{fs, io};\nfn f() { SystemTime::now(); StatusCode::OK; debug_assert!(true); debug_assert_eq!(1, 1); debug_assert_ne!(1, 2); OpenOptions::new(); Semaphore::new(1); todo!() }";
     assert_eq!(name_complaints("cluster/src/x.rs", bad).len(), RESTRICTED_NAMES.len(), "each rule can fail");
     assert_eq!(name_complaints("tests/suite/x.rs", bad).len(), 4, "tests may do more, but not everything");
     let complaints: Vec<_> = sources().iter().flat_map(|(path, text)| name_complaints(path, text)).collect();

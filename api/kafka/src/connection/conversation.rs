@@ -14,14 +14,14 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{
     ApiKey, ProduceRequest, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
 };
-use tidegate_cluster::{Error, Gateway, Permit};
+use tidegate_cluster::{Error, Gateway, LimitKind, Permits};
 use tidegate_listener::accept::ConnectionGuard;
 use tidegate_listener::stream::Stream;
 use tidegate_model::security::{AccessError, Direction, InFlight, RequestKind};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::closed::Closed;
-use super::frames::{Frame, Frames};
+use super::frames::{Frame, Frames, MEMORY_TIMEOUT};
 use super::meters::Meters;
 use super::sender::{ResponseHeader, Sender};
 use crate::config::KafkaConfig;
@@ -36,7 +36,6 @@ use crate::wire::{Body, Request, WireError};
 pub(super) const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Java's clients close an idle connection themselves after nine minutes.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(10);
-const MEMORY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The produces of one connection that wait for their acknowledgements.
 const PIPELINED_MAX: usize = 64;
 /// A response up to this size needs no permit.
@@ -58,7 +57,7 @@ impl Response {
 
 /// What a request holds until its response is sent.
 struct Admitted {
-    memory: Vec<Permit>,
+    memory: Arc<Permits>,
     _in_flight: InFlight,
     /// How long the client should wait before its next request.
     pause: Duration,
@@ -141,6 +140,12 @@ impl<'c> Conversation<'c> {
         }
 
         self.finish_produces().await?;
+        let length = frame.bytes.len();
+        let limit = self.config.limits.body_bytes;
+        if length > limit {
+            return Err(Closed::Because(format!("a {:?} has {length} bytes, and the limit is {limit}", request.key)));
+        }
+
         let version = request.version;
         let response = match request.key {
             ApiKey::ApiVersions => Response::to(&request, Body::of(&versions::api_versions(), version)),
@@ -179,7 +184,7 @@ impl<'c> Conversation<'c> {
         let (context, admitted) = self.admit(request, frame).await?;
         let produce: ProduceRequest = request.decode()?;
         let is_answered = produce.acks != 0;
-        let acknowledged = self.while_responding(records::produce(&context, produce)).await?;
+        let acknowledged = self.while_responding(records::produce(&context, produce, &admitted.memory)).await?;
         audit_missing_right(&context, request);
 
         let header = header_for(request);
@@ -196,37 +201,75 @@ impl<'c> Conversation<'c> {
 
     async fn handle(&mut self, request: &Request, frame: Frame) -> Result<Response, Closed> {
         let (context, mut admitted) = self.admit(request, frame).await?;
-        let is_fetch = request.key == ApiKey::Fetch;
-        let handled = if is_fetch {
-            records::fetch(&context, &mut self.fetches, request.decode()?).map(Ok).boxed()
-        } else {
-            (self.config.dispatch)(&context, request)?
-        };
-
-        let may_wait_long =
-            matches!(request.key, ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::JoinGroup | ApiKey::SyncGroup);
-        let mut body = tokio::select! {
-            biased;
-            body = handled => body?,
-            closed = self.frames.until_closed(&mut self.stream), if may_wait_long => return Err(closed),
-        };
+        let mut body = self.run_handler(&context, request).await?;
+        if Sender::memory_for(&body) > SMALL_RESPONSE_BYTES {
+            let mut memory = Permits::within(&admitted.memory);
+            body = Box::pin(self.count_response(&context, request, body, &mut memory)).await?;
+            admitted.memory = Arc::new(memory);
+        }
         audit_missing_right(&context, request);
 
         let caller = &context.gateway;
-        let bytes = Sender::memory_for(&body);
-        if bytes > SMALL_RESPONSE_BYTES {
-            admitted.memory.push(self.wait_for_memory(caller, bytes).await?);
-        }
-
         // Both may have ended during a wait.
         caller.confirm().await?;
         caller.check_credential()?;
 
         let pause = caller.charge(Direction::Out, body.len());
-        if is_fetch && !pause.is_zero() {
+        if request.key == ApiKey::Fetch && !pause.is_zero() {
             body.set_first_field(millis(pause));
         }
         Ok(Response { admitted: Some(admitted), ..Response::to(request, Ok(body)) })
+    }
+
+    async fn run_handler(&mut self, context: &Context, request: &Request) -> Result<Body, Closed> {
+        let handled = if request.key == ApiKey::Fetch {
+            records::fetch(context, &mut self.fetches, request.decode()?).map(Ok).boxed()
+        } else {
+            (self.config.dispatch)(context, request)?
+        };
+
+        let may_wait_long =
+            matches!(request.key, ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::JoinGroup | ApiKey::SyncGroup);
+        tokio::select! {
+            biased;
+            body = handled => Ok(body?),
+            closed = self.frames.until_closed(&mut self.stream), if may_wait_long => Err(closed),
+        }
+    }
+
+    /// Counts a large response. None waits while it takes memory, because that memory would not be counted.
+    async fn count_response(
+        &mut self,
+        context: &Context,
+        request: &Request,
+        body: Body,
+        memory: &mut Permits,
+    ) -> Result<Body, Closed> {
+        let limit = context.gateway.limit(LimitKind::KafkaResponses);
+        let bytes = Sender::memory_for(&body);
+        if memory.wait(limit, bytes, Instant::now()).await.is_ok() {
+            return Ok(body);
+        }
+
+        let is_fetch = request.key == ApiKey::Fetch;
+        if !is_fetch && !is_query(request.key) {
+            // The request has had its effect. Its response now delays the next requests.
+            memory.push(context.gateway.limit(LimitKind::KafkaRequests).overdraw(bytes));
+            return Ok(body);
+        }
+
+        // The batches of a fetch are still in their files.
+        let kept = Some(body).filter(|_| is_fetch);
+        tokio::select! {
+            waited = memory.wait(limit, bytes, Instant::now() + MEMORY_TIMEOUT) => waited?,
+            closed = self.frames.until_closed(&mut self.stream) => return Err(closed),
+        }
+        let body = match kept {
+            Some(body) => body,
+            None => self.run_handler(context, request).await?,
+        };
+        memory.push(limit.overdraw(Sender::memory_for(&body).saturating_sub(bytes)));
+        Ok(body)
     }
 
     /// Checks the credential, and waits for the caller's quota and for the memory of the decoded request.
@@ -246,13 +289,10 @@ impl<'c> Conversation<'c> {
         let pause = caller.charge(Direction::In, frame.bytes.len() as u64);
 
         let mut memory = frame.memory;
-        memory.push(self.wait_for_memory(caller, request.decoded_bytes).await?);
-        Ok((context, Admitted { memory, _in_flight: in_flight, pause }))
-    }
-
-    async fn wait_for_memory(&mut self, caller: &Gateway, bytes: usize) -> Result<Permit, Closed> {
-        let room = self.while_responding(timeout(MEMORY_TIMEOUT, caller.in_flight().wait_for(bytes)));
-        room.await?.map_err(|_| Closed::because("the node has no memory for its request"))
+        let bytes = frame.uncounted + request.decoded_bytes;
+        let wait = memory.wait(caller.limit(LimitKind::KafkaRequests), bytes, Instant::now() + MEMORY_TIMEOUT);
+        self.while_responding(wait).await??;
+        Ok((context, Admitted { memory: Arc::new(memory), _in_flight: in_flight, pause }))
     }
 
     /// Not all clients obey `throttle_time_ms`, so the request itself waits.
@@ -344,6 +384,36 @@ fn is_awaited_by_others(key: ApiKey) -> bool {
             | EndTxn
             | ShareGroupHeartbeat
             | ShareAcknowledge
+    )
+}
+
+/// Whether a request changes nothing, so that it can be handled twice.
+fn is_query(key: ApiKey) -> bool {
+    use ApiKey::*;
+    matches!(
+        key,
+        Metadata
+            | DescribeCluster
+            | DescribeTopicPartitions
+            | FindCoordinator
+            | DescribeGroups
+            | ConsumerGroupDescribe
+            | ListGroups
+            | OffsetFetch
+            | ShareGroupDescribe
+            | DescribeShareGroupOffsets
+            | DescribeProducers
+            | DescribeTransactions
+            | ListTransactions
+            | DescribeConfigs
+            | ListConfigResources
+            | DescribeAcls
+            | ListPartitionReassignments
+            | DescribeLogDirs
+            | DescribeClientQuotas
+            | DescribeUserScramCredentials
+            | ListOffsets
+            | OffsetForLeaderEpoch
     )
 }
 

@@ -1,9 +1,15 @@
-//! Reads frames. Their memory counts in the caller's share. While that has no room, the socket is not read.
+//! Reads frames. Their bytes count when they arrive, so a client cannot take memory by announcing a length.
+//!
+//! Frames that have arrived in part can fill that limit, and then none of them could be completed. So a frame that does
+//! not fit waits for all its missing bytes in a second limit, the reserve. Meanwhile its socket is not read.
 
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use tidegate_cluster::{Gateway, Permit};
+use tidegate_cluster::{Gateway, LimitKind, Permit, Permits};
 use tidegate_listener::stream::Stream;
 use tokio::io::AsyncReadExt as _;
 use tokio::time::{Instant, timeout_at};
@@ -11,29 +17,58 @@ use tokio::time::{Instant, timeout_at};
 use super::closed::Closed;
 use crate::config::KafkaConfig;
 
+/// How long a request waits for each kind of memory. Java's producers give up on a record after two minutes.
+pub(super) const MEMORY_TIMEOUT: Duration = Duration::from_mins(2);
+
 const LENGTH_BYTES: usize = 4;
-/// The bytes that are read before their frame is known.
+/// The bytes that are read before their frame is known. A frame up to this size counts only with its decoded request,
+/// so that a heartbeat does not wait behind large produces.
 const INBOX_BYTES: usize = 8 << 10;
+/// Kafka's default of `socket.request.max.bytes`.
+const FRAME_BYTES_MAX: usize = 100 << 20;
 /// The largest frame of a client that has not logged in.
 const ANONYMOUS_BYTES_MAX: usize = 64 << 10;
-/// A frame gets at most this much memory for each byte that has arrived, so a length alone takes none.
-const CREDIT: usize = 256;
-/// The time from the length of a frame to its last byte.
-const FRAME_TIMEOUT: Duration = Duration::from_secs(60);
+/// The most bytes of one read.
+const READ_BYTES_MAX: usize = 1 << 20;
+/// A buffer has room for so many bytes for each one that has arrived, up to [`FIRST_BUFFER_BYTES`]. Then it doubles.
+/// Its pages take no memory before they are written.
+const BUFFER_FACTOR: usize = 256;
+const FIRST_BUFFER_BYTES: usize = 2 << 20;
+
+/// How fast a client has to send a frame.
+struct Pace {
+    bytes_per_second: u32,
+    /// How far it may fall behind that rate.
+    patience: Duration,
+}
+
+const USUAL_PACE: Pace = Pace { bytes_per_second: 64 << 10, patience: Duration::from_secs(60) };
+/// Other frames wait for the reserve, so a client that has a part of it must use it.
+const RESERVE_PACE: Pace = Pace { bytes_per_second: 1 << 20, patience: Duration::from_secs(5) };
 
 pub(super) struct Frame {
     pub(super) bytes: Bytes,
-    pub(super) memory: Vec<Permit>,
+    pub(super) memory: Permits,
+    /// The bytes that `memory` does not count.
+    pub(super) uncounted: usize,
 }
 
 /// A frame whose length has arrived.
 struct Partial {
     length: usize,
     bytes: Vec<u8>,
-    memory: Vec<Permit>,
-    /// How long `bytes` may get with these permits.
-    allowed: usize,
+    stage: Stage,
+    memory: Permits,
+    /// When the client has fallen too far behind its pace.
     deadline: Instant,
+}
+
+enum Stage {
+    Uncounted,
+    /// The permit counts the bytes that have arrived.
+    Counted(Permit),
+    WaitsForReserve,
+    Reserved,
 }
 
 pub(super) struct Frames<'c> {
@@ -50,18 +85,14 @@ impl<'c> Frames<'c> {
     /// Returns the next frame without its length. A call that is dropped loses no bytes.
     pub(super) async fn next(&mut self, stream: &mut Stream, caller: Option<&Gateway>) -> Result<Frame, Closed> {
         loop {
-            if let Some(Partial { bytes, memory, .. }) = self.partial.take_if(|it| it.bytes.len() == it.length) {
-                return Ok(Frame { bytes: bytes.into(), memory });
+            if let Some(complete) = self.partial.take_if(|it| it.bytes.len() == it.length) {
+                return Ok(complete.into_frame());
             }
 
             match &mut self.partial {
-                Some(partial) => {
-                    timeout_at(partial.deadline, partial.fill(&mut self.inbox, stream, caller)).await.map_err(
-                        |_| Closed::because("a frame has not arrived within a minute, or has found no memory"),
-                    )??
-                }
+                Some(partial) => partial.fill(&mut self.inbox, stream, caller).await?,
                 None if self.inbox.len() < LENGTH_BYTES => self.read_ahead(stream).await?,
-                None => self.partial = Some(self.begin(caller.is_some())?),
+                None => self.partial = Some(self.begin(caller)?),
             }
         }
     }
@@ -81,15 +112,18 @@ impl<'c> Frames<'c> {
         if stream.read_buf(&mut self.inbox).await? == 0 { Err(Closed::Quietly) } else { Ok(()) }
     }
 
-    fn begin(&mut self, has_caller: bool) -> Result<Partial, Closed> {
+    fn begin(&mut self, caller: Option<&Gateway>) -> Result<Partial, Closed> {
         let first = self.inbox.get_u32();
         let length = first as usize;
-        // The pool counts a frame again in the queues of partitions, and a user gets three quarters of the pool.
-        let largest = self.config.limits.body_bytes.min(self.config.limits.in_flight_bytes / 3);
-        let limit = if has_caller { largest } else { ANONYMOUS_BYTES_MAX };
+        let reserve = |caller: &Gateway| caller.limit(LimitKind::KafkaReserve).whole().size();
+        let limit = caller.map_or(ANONYMOUS_BYTES_MAX, |caller| FRAME_BYTES_MAX.min(reserve(caller)));
         if length <= limit {
-            let deadline = Instant::now() + FRAME_TIMEOUT;
-            return Ok(Partial { length, bytes: Vec::new(), memory: Vec::new(), allowed: 0, deadline });
+            let stage = match caller.filter(|_| length > INBOX_BYTES) {
+                Some(caller) => Stage::Counted(caller.limit(LimitKind::KafkaFrames).empty_permit()),
+                None => Stage::Uncounted,
+            };
+            let deadline = Instant::now() + USUAL_PACE.patience;
+            return Ok(Partial { length, bytes: Vec::new(), stage, memory: Permits::default(), deadline });
         }
 
         Err(Closed::Because(match first.to_be_bytes() {
@@ -103,30 +137,80 @@ impl<'c> Frames<'c> {
 }
 
 impl Partial {
+    /// Takes the next step: it reads some bytes, or waits for the reserve.
     async fn fill(
         &mut self,
         inbox: &mut BytesMut,
         stream: &mut Stream,
         caller: Option<&Gateway>,
     ) -> Result<(), Closed> {
-        if self.bytes.len() == self.allowed {
-            let allowed = self.length.min((LENGTH_BYTES + self.bytes.len() + inbox.len()).saturating_mul(CREDIT));
-            let more = allowed - self.allowed;
-            if let Some(caller) = caller {
-                // The queues of partitions count in the same pool. Frames must leave them room.
-                drop(caller.in_flight().whole().wait_for(more + self.length).await);
-                self.memory.push(caller.in_flight().wait_for(more).await);
-            }
-            self.bytes.reserve_exact(more);
-            self.allowed = allowed;
+        let missing = self.length - self.bytes.len();
+        if let (Stage::WaitsForReserve, Some(caller)) = (&self.stage, caller) {
+            let reserve = caller.limit(LimitKind::KafkaReserve);
+            self.memory.wait(reserve, missing, Instant::now() + MEMORY_TIMEOUT).await?;
+            self.stage = Stage::Reserved;
+            self.deadline = Instant::now() + RESERVE_PACE.patience;
         }
 
-        let room = self.allowed - self.bytes.len();
+        if self.bytes.len() == self.bytes.capacity() {
+            let arrived = LENGTH_BYTES + self.bytes.len() + inbox.len();
+            let capacity = FIRST_BUFFER_BYTES.min(arrived.saturating_mul(BUFFER_FACTOR)).max(2 * arrived);
+            self.bytes.reserve_exact(missing.min(capacity - self.bytes.len()));
+        }
+
+        let room = missing.min(self.bytes.capacity() - self.bytes.len());
         if !inbox.is_empty() {
-            self.bytes.put(inbox.take(room));
-        } else if stream.read_buf(&mut (&mut self.bytes).limit(room)).await? == 0 {
+            let step = room.min(inbox.len());
+            if self.count(step) {
+                self.bytes.put(inbox.take(step));
+            }
+            return Ok(());
+        }
+        self.read(stream, room.min(READ_BYTES_MAX)).await
+    }
+
+    /// Reads up to `most` bytes. They count only during an attempt to read, and afterwards as far as they have arrived.
+    async fn read(&mut self, stream: &mut Stream, most: usize) -> Result<(), Closed> {
+        let deadline = self.deadline;
+        let attempts = poll_fn(|context| {
+            if !self.count(most) {
+                return Poll::Ready(None);
+            }
+            let polled = pin!(stream.read_buf(&mut (&mut self.bytes).limit(most))).poll(context);
+            if let Stage::Counted(permit) = &mut self.stage {
+                permit.shrink_to(self.bytes.len());
+            }
+            polled.map(Some)
+        });
+        let read = timeout_at(deadline, attempts).await.map_err(|_| Closed::because("a frame arrives too slowly"))?;
+        let Some(read) = read.transpose()? else { return Ok(()) };
+        if read == 0 {
             return Err(Closed::Quietly);
         }
+
+        // The node itself may have been late, so the time that is earned counts from now.
+        let pace = if matches!(self.stage, Stage::Reserved) { RESERVE_PACE } else { USUAL_PACE };
+        let earned = Duration::from_secs(read as u64) / pace.bytes_per_second;
+        let now = Instant::now();
+        self.deadline = (deadline.max(now) + earned).min(now + pace.patience);
         Ok(())
+    }
+
+    /// Counts `more` bytes. Returns false if the frame has to wait for the reserve.
+    fn count(&mut self, more: usize) -> bool {
+        let Stage::Counted(permit) = &mut self.stage else { return true };
+        let fits = permit.grow(more).is_ok();
+        if !fits && let Stage::Counted(permit) = std::mem::replace(&mut self.stage, Stage::WaitsForReserve) {
+            self.memory.push(permit);
+        }
+        fits
+    }
+
+    fn into_frame(mut self) -> Frame {
+        let uncounted = if matches!(self.stage, Stage::Uncounted) { self.length } else { 0 };
+        if let Stage::Counted(permit) = self.stage {
+            self.memory.push(permit);
+        }
+        Frame { bytes: self.bytes.into(), memory: self.memory, uncounted }
     }
 }

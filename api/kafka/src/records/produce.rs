@@ -1,5 +1,7 @@
 //! `Produce`.
 
+use std::sync::Arc;
+
 use futures_util::future::BoxFuture;
 use kafka_protocol::ResponseError as Kafka;
 use kafka_protocol::messages::produce_request::PartitionProduceData;
@@ -8,7 +10,7 @@ use kafka_protocol::messages::produce_response::{
 };
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 use tidegate_cluster::gateway::{QueuedBatch, SentBatch, WritableTopic};
-use tidegate_cluster::{Acks, DuplicateStatus, Error, ProduceError, RecordError, RecordField};
+use tidegate_cluster::{Acks, DuplicateStatus, Error, Permits, ProduceError, RecordError, RecordField};
 use tidegate_types::compression::CompressionError;
 use tidegate_types::{BatchError, BatchHeader, Codec, Timestamp};
 
@@ -24,7 +26,11 @@ const ZSTD_VERSION: i16 = 7;
 const MESSAGES_MAX: usize = 100;
 
 /// Returns when all batches are queued. The result waits for their acknowledgements.
-pub(crate) async fn produce(context: &Context, request: ProduceRequest) -> BoxFuture<'static, ProduceResponse> {
+pub(crate) async fn produce(
+    context: &Context,
+    request: ProduceRequest,
+    memory: &Arc<Permits>,
+) -> BoxFuture<'static, ProduceResponse> {
     let passes = Passes::of(context, &request).await;
     let acks = match request.acks {
         0 => Ok(Acks::None),
@@ -47,7 +53,8 @@ pub(crate) async fn produce(context: &Context, request: ProduceRequest) -> BoxFu
         topics.push(TopicProduceResponse::default().with_name(data.name).with_partition_responses(answers));
     }
 
-    let queued = context.gateway.produce_in_order(sent, acks.unwrap_or_default(), duration(request.timeout_ms)).await;
+    let queued =
+        context.gateway.produce_in_order(sent, memory, acks.unwrap_or_default(), duration(request.timeout_ms)).await;
     let version = context.version;
     // Without a response, only a closed connection makes the client look for the leader again.
     let unanswered = (acks == Ok(Acks::None)).then(|| context.connection.clone());

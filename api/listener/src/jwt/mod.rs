@@ -27,10 +27,12 @@ mod token;
 
 use std::num::NonZero;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
+use tidegate_cluster::{Limit, LimitKind, Permits};
 use tidegate_types::Clock;
-use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 use cache::{Cache, Entry};
 use claims::Claims;
@@ -46,6 +48,8 @@ use token::Signed;
 
 /// The most requests that wait for a signature check.
 const QUEUED_CHECKS_MAX: usize = 1024;
+/// How long a token waits for the check of its signature.
+const CHECK_WAIT: Duration = Duration::from_secs(30);
 
 /// The issuers whose tokens a node accepts.
 #[derive(Debug)]
@@ -53,9 +57,9 @@ pub struct Issuers {
     issuers: Vec<Issuer>,
     clock: Arc<dyn Clock>,
     cache: Mutex<Cache>,
-    queued_checks: Semaphore,
+    queued_checks: Limit,
     /// Signature checks get half of the cores, so a flood of bad tokens leaves the other half to known callers.
-    running_checks: Arc<Semaphore>,
+    running_checks: Limit,
 }
 
 #[derive(Debug)]
@@ -81,8 +85,8 @@ impl Issuers {
         };
         let issuers = configs.into_iter().map(start).collect::<Result<_, String>>()?;
         let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
-        let queued_checks = Semaphore::new(QUEUED_CHECKS_MAX);
-        let running_checks = Arc::new(Semaphore::new(cores.div_ceil(2)));
+        let queued_checks = Limit::new(LimitKind::QueuedSignatureChecks, QUEUED_CHECKS_MAX);
+        let running_checks = Limit::new(LimitKind::SignatureChecks, cores.div_ceil(2));
         Ok(Self { issuers, clock, cache: Mutex::default(), queued_checks, running_checks })
     }
 
@@ -145,8 +149,9 @@ impl Issuers {
         if keys.candidates(signed).next().is_none() {
             return Ok(None);
         }
-        let _queued = self.queued_checks.try_acquire().map_err(|_| JwtError::Unavailable)?;
-        let running = Arc::clone(&self.running_checks).acquire_owned().await.map_err(|_| JwtError::Unavailable)?;
+        let mut running = Permits::from(vec![self.queued_checks.admit(1).map_err(|_| JwtError::Unavailable)?]);
+        running.wait(&self.running_checks, 1, Instant::now() + CHECK_WAIT).await.map_err(|_| JwtError::Unavailable)?;
+
         let keys = Arc::clone(keys);
         let signed = Arc::clone(signed);
         metrics::counter!("tidegate_jwt_signature_checks_total").increment(1);

@@ -4,9 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_cluster::{Limit, LimitKind};
 use tidegate_model::tasks::spawn;
 use tidegate_types::Clock;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::config::IssuerConfig;
@@ -63,7 +64,7 @@ impl State {
 #[derive(Debug)]
 pub(super) struct Refresher {
     state: watch::Sender<State>,
-    waiting: Semaphore,
+    waiting: Limit,
     clock: Arc<dyn Clock>,
     task: JoinHandle<()>,
 }
@@ -72,7 +73,7 @@ impl Refresher {
     pub(super) fn start(config: &IssuerConfig, fetcher: Fetcher, clock: Arc<dyn Clock>) -> Self {
         let state = watch::Sender::new(State::default());
         let task = spawn(run(config.name.clone(), config.refresh, fetcher, state.clone(), Arc::clone(&clock)));
-        Self { state, waiting: Semaphore::new(WAITING_MAX), clock, task }
+        Self { state, waiting: Limit::new(LimitKind::KeyWaiters, WAITING_MAX), clock, task }
     }
 
     /// The known keys, which are none before the first successful fetch.
@@ -85,7 +86,7 @@ impl Refresher {
     /// # Errors
     /// [`JwtError::Unavailable`] if that fetch failed, or if too many requests wait.
     pub(super) async fn refetch(&self, seen: &Arc<KeySet>) -> Result<Arc<KeySet>, JwtError> {
-        let _waiting = self.waiting.try_acquire().map_err(|_| JwtError::Unavailable)?;
+        let _waiting = self.waiting.admit(1).map_err(|_| JwtError::Unavailable)?;
         self.state.send_if_modified(|state| state.want(seen, self.clock.monotonic()));
         let mut changes = self.state.subscribe();
         let state = changes.wait_for(|state| !state.is_wanted).await.map_err(|_| JwtError::Unavailable)?;

@@ -5,7 +5,7 @@
 
 use std::fmt;
 use std::ops::{Bound, RangeBounds};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{
@@ -14,6 +14,7 @@ use openraft::{
 };
 use tidegate_machines::metadata::codec::{self, CodecError};
 use tidegate_storage::kv::{KvStore, LogRecord};
+use tokio::runtime::{Builder, Runtime};
 
 use super::contacts::Contacts;
 use super::raft::{EntryRecord, LogIdRecord, TypeConfig, VoteRecord};
@@ -39,7 +40,13 @@ impl Failure {
     }
 }
 
-/// Runs a blocking call on a blocking thread.
+/// Only its blocking threads are used. Those of the node's runtime can all be waiting for reads of clients, and a vote
+/// must not queue behind them.
+static STORE_THREADS: LazyLock<Runtime> = LazyLock::new(|| {
+    Builder::new_current_thread().thread_name("tidegate-raft").build().expect("a runtime without I/O opens nothing")
+});
+
+/// Runs a blocking call on a thread that only the metadata store uses.
 pub(super) async fn blocking<T, E>(
     kv: &Arc<KvStore>,
     work: impl FnOnce(&KvStore) -> Result<T, E> + Send + 'static,
@@ -50,7 +57,7 @@ where
     Failure: From<E>,
 {
     let kv = Arc::clone(kv);
-    match tokio::task::spawn_blocking(move || work(&kv)).await {
+    match STORE_THREADS.spawn_blocking(move || work(&kv)).await {
         Ok(result) => result.map_err(Failure::from),
         Err(error) => Err(Failure::Blocking(error.to_string())),
     }

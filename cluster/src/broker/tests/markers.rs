@@ -163,7 +163,7 @@ async fn markers_pass_a_full_queue() {
     let open = Open::write(&node.broker, 1, "a").await;
 
     let partition = node.broker.partitions().replica(topic.id, FIRST).unwrap();
-    let slots = Vec::from_iter(std::iter::from_fn(|| partition.reserve(1, node.broker.in_flight()).ok()));
+    let slots = Vec::from_iter(std::iter::from_fn(|| partition.reserve(1, node.broker.request_memory()).ok()));
     assert!(open.end(&node.broker, Commit).await.unwrap());
     drop(slots);
     node.stop().await;

@@ -12,7 +12,7 @@ use tidegate_model::passes::TransactionPass;
 use tidegate_model::security::Operation;
 use tidegate_types::producer_id::{NUMBERS_MAX, number_of};
 use tidegate_types::{BatchError, BatchHeader, Codec, Offset, PartitionIndex, RecordBatch, StoredBatch};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::error::ProduceError;
 use super::stored_batches::refused;
@@ -22,6 +22,7 @@ use crate::gateway::Gateway;
 use crate::gateway::cpu::Work;
 use crate::gateway::topics::restore::check_restored;
 use crate::idempotence::check_assigned;
+use crate::limits::Permits;
 
 /// After this time of unpacking, other callers get the core.
 const TURN: Duration = Duration::from_millis(20);
@@ -85,9 +86,11 @@ impl Gateway {
     }
 
     /// Checks and queues batches. Returns the result of each, in their order. A batch with an error is not written.
+    /// `memory` counts the batches, and each keeps it until it is written.
     pub async fn produce_in_order(
         &self,
         sent: Vec<SentBatch>,
+        memory: &Arc<Permits>,
         acks: Acks,
         timeout: Duration,
     ) -> Vec<Result<QueuedBatch, ProduceError>> {
@@ -102,7 +105,9 @@ impl Gateway {
         let mut results = Vec::with_capacity(count);
         for checked in checked {
             results.push(match checked {
-                Ok((sent, batch)) => self.queue_batch(sent, batch, acks, deadline).await.map_err(ProduceError::from),
+                Ok((sent, batch)) => {
+                    self.queue_batch(sent, batch, memory, acks, deadline).await.map_err(ProduceError::from)
+                }
                 Err(error) => Err(error),
             });
         }
@@ -145,14 +150,14 @@ impl Gateway {
         &self,
         sent: SentBatch,
         batch: RecordBatch,
+        memory: &Arc<Permits>,
         acks: Acks,
         deadline: Instant,
     ) -> Result<QueuedBatch, Error> {
         let SentBatch { topic: WritableTopic(topic), partition, pass, .. } = sent;
         let partition = self.broker.partitions().leading(&topic, partition)?;
         let bytes = batch.len();
-        let room = timeout_at(deadline, partition.reserve_in_order(bytes, self.broker.in_flight())).await;
-        let mut slot = room.map_err(|_| Error::Overloaded { what: "bytes waiting for the partition" })??;
+        let mut slot = partition.reserve_in_order(bytes, memory, deadline).await?;
 
         if self.is_draining() {
             return Err(Error::Draining);

@@ -285,7 +285,7 @@ impl<'g> Produce<'g> {
             let slot = match self.gateway.led_here(&self.topic, partition)? {
                 Some(open) => {
                     check_keys(&open, payload.stamps(), now)?;
-                    let mut slot = open.reserve(bytes, broker.in_flight())?;
+                    let mut slot = open.reserve(bytes, broker.request_memory())?;
                     slot.redirect = may_redirect.then(|| Box::new(forward()) as _);
                     slot.known_partitions = known_partitions;
                     Slot::Local(slot)

@@ -18,10 +18,10 @@ use tokio::time::{Instant, timeout_at};
 use super::read::{QueueRecord, Reader};
 use super::settings::within;
 use super::{key_hash, unexpected};
-use crate::admission::Permit;
 use crate::forward::LeaderWait;
 use crate::gateway::Gateway;
 use crate::gateway::topics::violation;
+use crate::limits::Permit;
 use crate::{PushStatus, ShareMember, Stall, StallCause};
 
 /// How long a list waits for the coordinators, and a description for the records that it shows.
@@ -232,7 +232,7 @@ impl Gateway {
     ) -> Result<Peeked<R>, Error> {
         self.authorize_sources(queue, sources)?;
         let mut reader = Reader::new(self, queue, sources)?;
-        let mut peeked = Peeked { records: Vec::new(), memory: self.in_flight().admit(0)? };
+        let mut peeked = Peeked { records: Vec::new(), memory: self.response_memory().admit(0)? };
         for (address, known) in wanted {
             let Ok(record) = reader.get(address).await? else { continue };
             let bytes = record.record.get().content_bytes();

@@ -20,12 +20,11 @@ use super::duties::{ERROR_PAUSE, StallReport, WORK_WAIT};
 use super::key_hash;
 use super::read::{end_since, header, text_header};
 use crate::StallCause;
-use crate::admission::Permit;
 use crate::chunks::Chunk;
 use crate::expression::Expression;
 use crate::forward::LeaderWait;
 use crate::gateway::{Gateway, Work};
-use crate::pools::Pool;
+use crate::limits::{LimitKind, Permit};
 use crate::subscription::{LogChanges, LogHandle};
 
 /// What one round reads, in all sources together.
@@ -166,10 +165,10 @@ impl Scanner<'_> {
 
     /// Counts the state in the memory of the node. Returns whether it fits.
     fn count_memory(&mut self, plan: &ScanPlan) -> bool {
-        let pool = self.owner.pool(Pool::Queues);
+        let pool = self.owner.limit(LimitKind::Queues);
         self.held.take();
         // A state that is too large stays in memory, so it takes what is left.
-        let left = pool.limit().saturating_sub(pool.used());
+        let left = pool.free();
         self.held = pool.admit(plan.memory.min(left)).ok();
         self.has_room = self.held.is_some() && plan.memory < left;
         self.has_room

@@ -17,12 +17,12 @@ use super::read::{QueueRecord, Reader};
 use super::receipt::Receipts;
 use super::settings::{BACKOFF_MS_MAX, LEASE_MS, within};
 use super::{HASH_KIND, unexpected};
-use crate::admission::Permit;
 use crate::coordinator::Recipient;
 use crate::expression::Expression;
 use crate::fetch_wait::FetchWait;
 use crate::forward::Retry;
 use crate::gateway::{Gateway, Work};
+use crate::limits::{Limit, Permit};
 
 /// The records of one receive, and the verdicts of one request.
 const RECORDS_MAX: usize = 10_000;
@@ -55,6 +55,8 @@ pub struct ReceiveRequest {
     pub isolates_failures: bool,
     /// Only records of these partitions, and redriven ones. The ids are those of [`Topic::id`](crate::Topic::id).
     pub partitions: Option<BTreeSet<(TopicId, PartitionIndex)>>,
+    /// What counts the records; `None` for the caller's memory for responses.
+    pub memory: Option<Limit>,
 }
 
 impl ReceiveRequest {
@@ -70,6 +72,7 @@ impl ReceiveRequest {
             max_wait: Duration::ZERO,
             isolates_failures: false,
             partitions: None,
+            memory: None,
         }
     }
 
@@ -226,7 +229,7 @@ impl Gateway {
         let mut ask = self.ask_of(&queue, request)?;
         let deadline = Instant::now() + request.max_wait;
 
-        let memory = self.in_flight().admit(0)?;
+        let memory = request.memory.as_ref().unwrap_or(self.response_memory()).empty_permit();
         let mut received = Received { queue, jobs: Vec::new(), lease_ms: ask.lease_ms, outcomes: Vec::new(), memory };
         let mut retry = Retry::new();
         let mut empty_grants = 0;

@@ -10,7 +10,7 @@ use tidegate_types::{Offset, PartitionIndex, TopicPartition};
 use crate::forward::is_closed_log;
 use crate::gateway::topics::restore::check_restored;
 use crate::gateway::{Gateway, Work};
-use crate::pools::Pool;
+use crate::limits::LimitKind;
 use crate::subscription::{LatestOffsets, LogHandle};
 
 /// Bytes of a log that are added to an index at a time.
@@ -105,7 +105,7 @@ impl Gateway {
         let mut index = self
             .broker
             .key_indexes()
-            .get(log.version(), readable.start, from, self.pool(Pool::KeyIndexes))
+            .get(log.version(), readable.start, from, self.limit(LimitKind::KeyIndexes))
             .await?
             .lock_owned()
             .await;
@@ -118,7 +118,7 @@ impl Gateway {
         if !has_room && index.end <= from {
             return Err(Error::Overloaded { what: "indexes of the latest records of keys" });
         }
-        let lists = self.pool(Pool::KeyLists).clone();
+        let lists = self.limit(LimitKind::KeyLists).clone();
         self.compute(Work::Bytes(index.len() * 64), move || index.offsets(from, with_tombstones, &lists).map(Some))
             .await?
     }

@@ -20,18 +20,19 @@ use tokio::time::{Instant, sleep_until};
 
 use super::leader::{LeaderError, LedPartition};
 use super::partition_read::{PartitionRead, ReadContent, ReadEnds, ReadPosition};
-use crate::admission::Permit;
 use crate::fetch_wait::FetchWait;
 use crate::forward::Log;
 use crate::gateway::Gateway;
+use crate::limits::{LimitKind, Permit};
 use crate::partition::Counts;
-use crate::pools::Pool;
 use crate::subscription::{FetchLimits, LogChanges};
 
 /// The memory of a partition with its watcher and its answer, or of a topic without its name.
 const ENTRY_BYTES: usize = 768;
 /// Partitions that the reader has removed stay while they are few, because many come back.
 const REMOVED_KEPT: usize = 1_024;
+/// One response takes about this part of the files of all responses, so that a few slow readers cannot take all.
+const FILES_DIVISOR: usize = 16;
 /// Clients round their waiting time down. With this margin, a wait ends after their own deadline.
 const WAIT_MARGIN: Duration = Duration::from_millis(2);
 
@@ -110,6 +111,8 @@ struct Round<'g> {
     max_bytes: u64,
     answers: Vec<ReadAnswer>,
     bytes: u64,
+    /// The files of sealed segments that the answers keep open.
+    files: usize,
     /// Whether a batch has found no room.
     is_full: bool,
     /// Whether the reader gains nothing by waiting.
@@ -174,7 +177,7 @@ impl ReadSet {
     /// Adds a partition, or moves its position.
     ///
     /// # Errors
-    /// [`Error::Overloaded`] beyond the caller's share of [`Pool::Subscriptions`].
+    /// [`Error::Overloaded`] beyond the caller's share of [`LimitKind::Subscriptions`].
     pub fn set(
         &mut self,
         gateway: &Gateway,
@@ -232,6 +235,7 @@ impl ReadSet {
             max_bytes: limits.max_bytes.min(node_limits.max_bytes) as u64,
             answers: Vec::with_capacity(self.due.len()),
             bytes: 0,
+            files: 0,
             is_full: false,
             is_urgent: self.is_empty() || max_wait.is_zero(),
             currency: Currency::Unchecked,
@@ -370,7 +374,7 @@ impl ReadSet {
     fn count_memory(&mut self, gateway: &Gateway, bytes: usize) -> Result<(), Error> {
         match &mut self.memory {
             Some(permit) => permit.grow(bytes),
-            None => gateway.pool(Pool::Subscriptions).admit(bytes).map(|permit| self.memory = Some(permit)),
+            None => gateway.limit(LimitKind::Subscriptions).admit(bytes).map(|permit| self.memory = Some(permit)),
         }
     }
 }
@@ -393,19 +397,32 @@ impl Round<'_> {
 
         let room = self.max_bytes.saturating_sub(self.bytes);
         let max_bytes = position.max_bytes.min(usize::try_from(room).unwrap_or(usize::MAX));
-        let read = led.read(from, (had_room || !self.is_full).then_some(max_bytes), self.isolation).await?;
-        if read.bytes() <= room || self.bytes == 0 {
+        let mut read = led.read(from, (had_room || !self.is_full).then_some(max_bytes), self.isolation).await?;
+        let fits = read.bytes() <= room || self.bytes == 0;
+        self.is_full |= !fits;
+        if fits && self.count_files(&mut read) {
             return Ok(read);
         }
-        self.is_full = true;
         Ok(PartitionRead { content: ReadContent::Nothing, is_cut: true, ..read })
+    }
+
+    /// Returns whether the caller may keep the files of a read open. Otherwise a later request gets its batches.
+    fn count_files(&mut self, read: &mut PartitionRead) -> bool {
+        let ReadContent::Batches(batches) = &mut read.content else { return true };
+        let limit = self.gateway.limit(LimitKind::ResponseFiles);
+        let Ok(files) = batches.count_files(limit) else { return false };
+
+        self.files += files;
+        self.is_full |= self.files > limit.whole().size() / FILES_DIVISOR;
+        true
     }
 
     /// Adds an answer, or replaces the one at `place`. Returns its place.
     fn put(&mut self, place: Option<usize>, answer: ReadAnswer) -> usize {
         self.bytes += answer.bytes();
         self.is_urgent |= match &answer.result {
-            Ok(read) => read.is_cut,
+            // An empty response would only make the reader ask again at once.
+            Ok(read) => read.is_cut && self.bytes > 0,
             // No other node would answer, and the partition reports when it knows its end.
             Err(error) => !matches!(error, LeaderError::UnknownEnd),
         };

@@ -9,7 +9,7 @@ use tidegate_model::security::principal::Principal;
 use tidegate_model::security::{Operation, Resource};
 
 use crate::gateway::Gateway;
-use crate::pools::Pool;
+use crate::limits::LimitKind;
 use crate::replica_manager::ReplicaCounts;
 
 /// What one owner holds of one pool.
@@ -62,9 +62,9 @@ impl Gateway {
         for (owner, bytes) in image.accounts.token_bytes() {
             add(owner, "token_bytes", bytes, image.accounts.token_bytes_max(owner));
         }
-        for (owner, shares) in self.broker.pools().owners() {
-            for pool in Pool::ALL {
-                add(&owner, pool.as_str(), shares.of(pool).used(), shares.of(pool).limit());
+        for (owner, shares) in self.broker.limits().owners() {
+            for &kind in LimitKind::ALL {
+                add(&owner, kind.as_str(), shares.of(kind).used(), shares.of(kind).size());
             }
         }
 

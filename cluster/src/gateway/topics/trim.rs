@@ -1,6 +1,5 @@
 //! Trimming: deleting the oldest records of a partition.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use tidegate_model::error::Error;
@@ -8,11 +7,12 @@ use tidegate_model::log_state::PartitionRef;
 use tidegate_model::metadata::image::Topic;
 use tidegate_model::security::Operation;
 use tidegate_types::{Offset, PartitionIndex};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::violation;
 use crate::forward::PartitionCall;
 use crate::gateway::Gateway;
+use crate::limits::LimitKind;
 
 /// How long a trim waits for other trims, and then for the disk.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -47,11 +47,8 @@ impl Gateway {
             return self.broker.leaders().call(&of, PartitionCall::Trim { of: of.clone(), before }, true).await;
         };
         let permit = tokio::select! {
-            permit = timeout(TIMEOUT, Arc::clone(self.broker.partitions().trims()).acquire_owned()) => permit,
+            permit = partition.trim_turn(self.limit(LimitKind::Trims), Instant::now() + TIMEOUT) => permit?,
             () = self.until_draining() => return Err(Error::Draining),
-        };
-        let Ok(Ok(permit)) = permit else {
-            return Err(Error::Overloaded { what: "trims of the node" });
         };
         timeout(TIMEOUT, partition.trim_replicas(before, permit)).await.unwrap_or(Err(Error::WriteTimeout))
     }

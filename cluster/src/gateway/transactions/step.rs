@@ -14,7 +14,6 @@ use tidegate_types::topic_config::Durability;
 use tidegate_types::{BatchBuilder, GroupId, PartitionIndex, SideEffects, TransactionId};
 use tokio::time::{Instant, timeout_at};
 
-use crate::admission::Permit;
 use crate::append::{Acks, AppendReceipt, DuplicateStatus, Payload};
 use crate::forward::Slot;
 use crate::gateway::Gateway;
@@ -25,6 +24,7 @@ use crate::gateway::produce::{CheckedRecords, Produce};
 use crate::gateway::queues::work::PreparedReceipts;
 use crate::gateway::topics::violation;
 use crate::idempotence::ContentHash;
+use crate::limits::Permit;
 
 /// A step whose parts are being read. [`Gateway::execute`] or [`Gateway::write_step`] writes it.
 #[derive(Debug)]
@@ -176,7 +176,7 @@ impl Gateway {
             queue: None,
             content: ContentHash::new(&self.metadata().image)?,
             records_max: self.broker.config().limits.records_per_request,
-            memory: self.in_flight().admit(0)?,
+            memory: self.request_memory().admit(0)?,
         })
     }
 
@@ -282,7 +282,7 @@ impl Gateway {
         let forward = || self.broker.appends().to(PartitionRef::new(topic, partition), Some(wait), None);
         let Some(open) = self.led_here(topic, partition)? else { return forward().reserve(bytes) };
 
-        let mut slot = open.reserve(bytes, self.broker.in_flight())?;
+        let mut slot = open.reserve(bytes, self.broker.request_memory())?;
         slot.redirect = (!self.broker.leaders().is_alone()).then(|| Box::new(forward()) as _);
         Ok(Slot::Local(slot))
     }

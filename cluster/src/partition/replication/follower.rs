@@ -24,12 +24,14 @@ use tidegate_storage::PartitionLog;
 use tidegate_types::batch::StoredBatches;
 use tidegate_types::topic_config::Durability;
 use tidegate_types::{BatchError, LeaderEpoch, NodeId, Offset, SequencedBatch, TopicId};
+use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::continuity::lacks_records;
 use super::kept_records::{LastEpochs, count_truncation};
 use super::link::{Interrupted, Link, Received, Turn};
 use crate::faults::FaultKind;
+use crate::limits::LimitKind;
 use crate::partition::mailbox::{Message, SyncedAppend};
 use crate::partition::role::{Assignment, ReplicaProgress, RoleChange};
 use crate::partition::{LatestRole, Partition, PartitionOffsets};
@@ -43,6 +45,9 @@ const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// The longest hand-over of a removed replica. The node applies no other metadata meanwhile.
 const RETIREMENT_MAX: Duration = Duration::from_secs(1);
+
+/// How long a follower waits for other trims before it begins again.
+const TRIM_WAIT: Duration = Duration::from_secs(60);
 
 /// Why copying has stopped. It begins again after a pause.
 #[derive(Debug, thiserror::Error)]
@@ -423,7 +428,10 @@ impl Follower {
         let progress = ReplicaProgress::Leader { epoch: self.epoch, log_start, high_watermark };
         self.tell(Message::Replica(progress)).await?;
         if log_start > partition.reader.log_start() {
-            let turn = Arc::clone(&partition.context.trims).acquire_owned().await.map_err(|_| FollowError::Closed)?;
+            let context = &partition.context;
+            let trims =
+                if partition.is_out_of_sync() { context.limits.of(LimitKind::Trims) } else { &context.urgent_trims };
+            let turn = Box::pin(partition.trim_turn(trims, Instant::now() + TRIM_WAIT)).await?;
             partition.trim(log_start.get(), turn).await?;
             self.tell(Message::Replica(progress)).await?;
         }

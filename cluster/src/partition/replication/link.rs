@@ -21,7 +21,7 @@ use tokio::sync::{OwnedMutexGuard, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::admission::{Admission, Permit};
+use crate::limits::{Limit, LimitKind, Permit};
 use crate::peer::Transport;
 use crate::peer::client::{CallError, PeerClient};
 use crate::peer::message::{self, Kind, NodeIdentity, json};
@@ -84,7 +84,7 @@ struct Shared {
 }
 
 /// The batches of one leader that are not written yet, also those of earlier sessions. The credit bounds them.
-type Unwritten = ByTraffic<Admission>;
+type Unwritten = ByTraffic<Limit>;
 
 /// The follower's state of one session.
 struct Session<'s> {
@@ -233,7 +233,7 @@ impl Shared {
     /// Runs one session after the other. A node that is not online has none.
     async fn run(mut self, leader: NodeId, mut calls: mpsc::Receiver<Call>) {
         let me = self.node.node_id;
-        let unwritten = Traffic::ALL.map(|_| Admission::new("replicated batches", usize::MAX));
+        let unwritten = Traffic::ALL.map(|_| Limit::new(LimitKind::Replication, usize::MAX));
         let mut last_period = None;
         for number in 0.. {
             let online = self

@@ -73,7 +73,7 @@ limits_response! {
     head_timeout_ms = |limits: &Limits| limits.head_timeout_ms, 10_000;
     /// Maximum time without data in a request body, in ms.
     body_idle_timeout_ms = |limits: &Limits| limits.body_idle_timeout_ms, 30_000;
-    /// Maximum size of all requests in progress on the node, in bytes.
+    /// Maximum size of all requests in progress on the node, and again of all responses, in bytes.
     in_flight_bytes = |limits: &Limits| limits.in_flight_bytes, 268_435_456;
     /// Maximum size of the requests that wait for one partition, in bytes.
     partition_in_flight_bytes = |limits: &Limits| limits.partition_in_flight_bytes, 67_108_864;
@@ -88,7 +88,11 @@ limits_response! {
     /// Maximum number of open connections.
     connections = |limits: &Limits| limits.connections, 20_000;
     /// Maximum number of partitions on the node, in all topics together. Each partition needs an open file.
-    partitions = |limits: &Limits| limits.partitions, 504_032;
+    partitions = |limits: &Limits| limits.partitions, 487_520;
+    /// Maximum number of older segments that responses keep open.
+    response_files = |limits: &Limits| limits.response_files, 8_192;
+    /// Maximum number of connections to the endpoints of queues.
+    push_connections = |limits: &Limits| limits.push_connections, 8_192;
     /// Maximum number of partitions of a topic.
     partitions_per_topic = |_: &Limits| limits::PARTITIONS_PER_TOPIC_MAX, 10_000;
     /// Maximum length of a topic's name in characters.

@@ -254,7 +254,7 @@ fn respond(
     format: ValueFormat,
 ) -> Result<Response, ApiError> {
     let all = records.iter().map(|(record, _)| *record);
-    let mut writer = JobWriter::new(br#"{"records":["#, all, format, caller.in_flight())?;
+    let mut writer = JobWriter::new(br#"{"records":["#, all, format, caller.response_memory())?;
     records.iter().try_for_each(|(record, fields)| writer.push(record, fields))?;
     Ok(json_response(writer.finish(b"}")))
 }

@@ -57,7 +57,7 @@ struct AccountImport {
 async fn export_accounts(state: ApiState, _: Query<NoParameters>) -> Result<Response, ApiError> {
     let gateway = state.gateway()?;
     let accounts = gateway.export_accounts().await?;
-    let mut permit = gateway.in_flight().admit(0)?;
+    let mut permit = gateway.response_memory().admit(0)?;
 
     let mut headers = HeaderMap::new();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));

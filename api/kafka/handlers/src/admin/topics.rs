@@ -45,7 +45,7 @@ pub(crate) async fn create_topics(context: &Context, request: CreateTopicsReques
         let Status { code, message } = Status::of(&created);
         let mut result = created.unwrap_or_default().with_name(topic.name.clone());
 
-        match context.gateway.in_flight().admit(result.configs.as_ref().map_or(0, Vec::len) * CONFIG_BYTES) {
+        match context.gateway.response_memory().admit(result.configs.as_ref().map_or(0, Vec::len) * CONFIG_BYTES) {
             Ok(permit) => memory.push(permit),
             Err(error) => {
                 result = result.with_configs(Some(Vec::new())).with_topic_config_error_code(errors::code(&error))

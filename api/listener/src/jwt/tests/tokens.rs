@@ -165,7 +165,7 @@ async fn cached_tokens_pass_a_full_queue_and_expire() {
     let issuers = provider.issuers(provider.config());
     let token = key.token();
     assert_eq!(issuers.verify(&token).await.unwrap().expires_at.millis(), (NOW + 660) * 1000);
-    let _all = issuers.queued_checks.try_acquire_many(QUEUED_CHECKS_MAX.try_into().unwrap()).unwrap();
+    let _all = issuers.queued_checks.admit(QUEUED_CHECKS_MAX).unwrap();
     assert_outcome(issuers.verify(&key.sign(&json!({}), &json!({"sub": "bob"}))).await, "Unavailable");
     provider.clock.advance(Duration::from_millis(659_999));
     assert_outcome(issuers.verify(&token).await, "corp/alice");

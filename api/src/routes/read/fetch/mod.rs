@@ -15,7 +15,8 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use tidegate_cluster::{
-    Error, FetchLimits, FetchRequest, Fetched, Gateway, Isolation, OffsetReset, ReadBound, StartPosition, Topic, Work,
+    Error, FetchLimits, FetchRequest, Fetched, Gateway, Isolation, LimitKind, OffsetReset, ReadBound, StartPosition,
+    Topic, Work,
 };
 use tidegate_model::error::RangeReason;
 use tidegate_types::{Encoding, ErrorCode, LeaderEpoch, Offset, PartitionIndex};
@@ -104,7 +105,7 @@ pub(crate) async fn fetch_records(
     let write = {
         let fetched = fetched.clone();
         let poll_after_ms = page::poll_after_ms(gateway);
-        let in_flight = gateway.in_flight().clone();
+        let in_flight = gateway.response_memory().clone();
         let encoding = topic.config.value_encoding;
         move || page::write(&fetched, encoding, &page_limits, poll_after_ms, &in_flight)
     };
@@ -177,7 +178,7 @@ async fn fetch_value(
     };
     let filter = FilterFields::default().compile(gateway, '?')?;
     let work = if filter.is_some() { Work::Unpacking } else { Work::on_batches(&batches) };
-    let in_flight = gateway.in_flight().clone();
+    let in_flight = gateway.response_memory().clone();
     let encoding = topic.config.value_encoding;
     let json_depth = state.limits().json_depth;
     let find = move || -> Result<_, ApiError> {
@@ -238,15 +239,16 @@ pub(crate) async fn fetch_batches(
     let mut response = if gateway.has_files(&topic, path.partition) {
         let fetched = gateway.fetch_files(&topic, path.partition, fetch).await?;
         let bytes = fetched.batches.bytes();
-        batches_response(gateway, &topic, (fetched, bytes), request.headers(), |headers, files| {
-            Ok(stored_batches::response(headers, files, gateway.in_flight())?)
+        batches_response(gateway, &topic, (fetched, bytes), request.headers(), |headers, mut files| {
+            files.count_files(gateway.limit(LimitKind::ResponseFiles))?;
+            Ok(stored_batches::response(headers, files, gateway.response_memory())?)
         })?
     } else {
         let fetched = gateway.fetch(&topic, path.partition, fetch).await?;
         let bytes = fetched.batches.len() as u64;
         batches_response(gateway, &topic, (fetched, bytes), request.headers(), |headers, batches| {
             // The read has counted the batches only for the node, and a slow client keeps them.
-            let share = gateway.in_flight().admit(if gateway.is_trusted() { 0 } else { batches.len() })?;
+            let share = gateway.response_memory().admit(if gateway.is_trusted() { 0 } else { batches.len() })?;
             Ok(counted_body::response(headers, batches, share))
         })?
     };

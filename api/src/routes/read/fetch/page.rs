@@ -1,6 +1,6 @@
 //! A page of records as JSON, made from the stored batches of one partition.
 
-use tidegate_cluster::{Admission, Fetched, Gateway, Permit};
+use tidegate_cluster::{Fetched, Gateway, Limit, Permit};
 use tidegate_types::{Encoding, Offset};
 
 use crate::error::ApiError;
@@ -29,7 +29,7 @@ pub(super) fn write(
     encoding: Encoding,
     limits: &PageLimits,
     poll_after_ms: u32,
-    admission: &Admission,
+    admission: &Limit,
 ) -> Result<Page, ApiError> {
     let mut writer = PageWriter::new(fetched.batches.len(), limits, admission)?;
     let (next_offset, _) = writer.write_partition(None, fetched, encoding, admission)?;
@@ -66,6 +66,7 @@ pub(super) fn poll_after_ms(gateway: &Gateway) -> u32 {
 #[cfg(test)]
 mod tests {
     use serde_json::Value;
+    use tidegate_cluster::LimitKind;
     use tidegate_types::{ErrorCode, LeaderEpoch, PartitionIndex, TopicName, TopicPartition};
 
     use super::*;
@@ -98,7 +99,7 @@ mod tests {
     }
 
     fn write(fetched: &Fetched, limits: &PageLimits) -> Result<Page, ApiError> {
-        super::write(fetched, Encoding::Unknown, limits, 0, &Admission::new("test", usize::MAX))
+        super::write(fetched, Encoding::Unknown, limits, 0, &Limit::new(LimitKind::Requests, usize::MAX))
     }
 
     fn offsets(page: &Page) -> Vec<u64> {
@@ -176,7 +177,7 @@ mod tests {
         assert!(log.len() < 10_000, "a small batch that unpacks to a large one");
         let one = fetched(0, 1, log);
         for (room, is_enough) in [(5_000, false), (400_000, false), (600_000, false), (2_000_000, true)] {
-            let admission = Admission::new("test", room);
+            let admission = Limit::new(LimitKind::Requests, room);
             match super::write(&one, Encoding::Unknown, &LIMITS, 0, &admission) {
                 Ok(page) => assert!(
                     is_enough
@@ -195,7 +196,7 @@ mod tests {
         let grows = [1; 50_000]; // Each byte becomes six.
         let record: TestRecord<'_> = (Encoding::Text, None, Some(&grows[..]), &[][..]);
         let all = fetched(0, 5, batch(0, &[record; 5]));
-        let admission = Admission::new("test", 1_000_000);
+        let admission = Limit::new(LimitKind::Requests, 1_000_000);
         let page = super::write(&all, Encoding::Unknown, &PageLimits { max_bytes: 10 << 20, ..LIMITS }, 0, &admission)
             .unwrap();
         assert!(page.permit.amount() >= page.body.capacity().min(page.body.len()) && page.permit.amount() <= 1_000_000);

@@ -271,7 +271,7 @@ pub(super) fn send_to(
     producer: Option<ProducerStamp>,
     acks: Acks,
 ) -> Result<PendingAppend, Error> {
-    let slot = partition.reserve(100, broker.in_flight())?;
+    let slot = partition.reserve(100, broker.request_memory())?;
     let mut set = RecordSetBuilder::with_capacity(&broker.config().limits, 1, 0);
     set.push(broker.now(), Encoding::Text, None, Some(value.as_bytes()), [].into_iter()).unwrap();
     Ok(slot.send(Payload::Records { set: set.finish(), producer }, 100, acks))

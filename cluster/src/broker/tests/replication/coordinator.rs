@@ -97,7 +97,7 @@ async fn a_failed_append_replays_the_log() {
     let partition = cluster.partition(A, FIRST);
     // The first append has given its room back before this job runs.
     partition.with_log(|_| ()).await.unwrap();
-    let all = partition.reserve(bytes, cluster.brokers[A].in_flight()).unwrap();
+    let all = partition.reserve(bytes, cluster.brokers[A].request_memory()).unwrap();
     assert_eq!(counters[A].call(&at, Add(Some(10))).await.unwrap_err().code(), ErrorCode::Overloaded);
 
     drop(all);
@@ -108,8 +108,8 @@ async fn a_failed_append_replays_the_log() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_memory_for_requests_keeps_its_machines() {
     let (cluster, counters, at) = start().await;
-    let memory = cluster.brokers[A].in_flight();
-    let _all = memory.admit(memory.limit() - memory.used()).unwrap();
+    let memory = cluster.brokers[A].request_memory();
+    let _all = memory.admit(memory.free()).unwrap();
     assert_eq!(counters[A].call(&at, Add(Some(2))).await.unwrap(), Sum(3));
     cluster.stop().await;
 }

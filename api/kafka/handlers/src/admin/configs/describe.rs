@@ -36,7 +36,7 @@ pub(crate) async fn describe_configs(context: &Context, request: DescribeConfigs
         let configs = counted.clone().and_then(|()| {
             let configs = describe(&context.gateway, resource, &request)?;
             let count: usize = configs.iter().map(|config| 1 + config.synonyms.len()).sum();
-            memory.push(context.gateway.in_flight().admit(count * CONFIG_BYTES)?);
+            memory.push(context.gateway.response_memory().admit(count * CONFIG_BYTES)?);
             Ok(configs)
         });
         let Status { code, message } = Status::of(&configs);

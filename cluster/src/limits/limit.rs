@@ -1,0 +1,351 @@
+//! A limit, its shares, its permits, and the queue of those who wait for one.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tidegate_model::error::Error;
+use tidegate_model::share::share;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout_at};
+
+use super::kind::LimitKind;
+
+/// A limit on bytes or on things, or one owner's share of such a limit. Clones count together.
+#[derive(Debug, Clone)]
+pub struct Limit(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    kind: LimitKind,
+    /// The size of the whole limit, also in a share.
+    size: usize,
+    used: AtomicUsize,
+    /// What this is a share of.
+    parent: Option<Limit>,
+    /// Only the whole limit has waiters. The flag saves the lock while there are none.
+    has_waiters: AtomicBool,
+    queue: Mutex<Queue>,
+}
+
+/// Owners take turns, and the waiters of one owner are served in their order.
+#[derive(Debug, Default)]
+struct Queue {
+    owners: VecDeque<Owner>,
+    tickets: u64,
+}
+
+#[derive(Debug)]
+struct Owner {
+    share: Limit,
+    /// By ticket. It is never empty.
+    waiters: BTreeMap<u64, Waiter>,
+}
+
+#[derive(Debug)]
+struct Waiter {
+    amount: usize,
+    since: Instant,
+    grant: oneshot::Sender<Permit>,
+}
+
+/// The use of a whole limit at one moment.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct LimitStatus {
+    /// What the permits hold.
+    pub used: usize,
+    /// What they may hold.
+    pub size: usize,
+    /// The number of waiters.
+    pub waiters: usize,
+    /// How long the oldest waiter has waited.
+    pub longest_wait: Duration,
+}
+
+impl PartialEq for Limit {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Eq for Limit {}
+
+impl Limit {
+    /// Creates a limit of `size`.
+    pub fn new(kind: LimitKind, size: usize) -> Self {
+        Self::below(None, kind, size)
+    }
+
+    /// Creates a share for one owner. Its permits count here too.
+    #[must_use]
+    pub fn share(&self) -> Self {
+        Self::below(Some(self.clone()), self.0.kind, self.0.size)
+    }
+
+    fn below(parent: Option<Self>, kind: LimitKind, size: usize) -> Self {
+        Self(Arc::new(Inner { kind, size, used: 0.into(), parent, has_waiters: false.into(), queue: Mutex::default() }))
+    }
+
+    /// The limit that this is a share of, or else this limit.
+    pub fn whole(&self) -> &Self {
+        self.0.parent.as_ref().map_or(self, Self::whole)
+    }
+
+    /// The most that it may hold now. A share shrinks when others take from the same limit.
+    pub fn size(&self) -> usize {
+        match self.0.parent.as_ref().filter(|_| self.0.kind.caps_owners()) {
+            Some(parent) => share(self.used(), parent.free()),
+            None => self.0.size,
+        }
+    }
+
+    /// What its permits hold.
+    pub fn used(&self) -> usize {
+        self.0.used.load(Ordering::SeqCst)
+    }
+
+    /// What it would admit now.
+    pub fn free(&self) -> usize {
+        self.size().saturating_sub(self.used())
+    }
+
+    /// Whether it has no clone, no share and no permit.
+    pub(crate) fn is_unused(&self) -> bool {
+        Arc::strong_count(&self.0) == 1
+    }
+
+    /// The status of the whole limit.
+    pub fn status(&self, now: Instant) -> LimitStatus {
+        let whole = self.whole();
+        let queue = whole.0.queue.lock();
+        let oldest = queue.owners.iter().filter_map(|owner| owner.waiters.values().next()).map(|it| it.since).min();
+        LimitStatus {
+            used: whole.used(),
+            size: whole.size(),
+            waiters: queue.owners.iter().map(|owner| owner.waiters.len()).sum(),
+            longest_wait: oldest.map(|since| now.saturating_duration_since(since)).unwrap_or_default(),
+        }
+    }
+
+    /// A permit that holds nothing yet.
+    pub fn empty_permit(&self) -> Permit {
+        Permit { limit: self.clone(), amount: 0 }
+    }
+
+    /// Takes `amount` without waiting, ahead of any waiters.
+    ///
+    /// # Errors
+    /// [`Error::Overloaded`] if it does not fit.
+    pub fn admit(&self, amount: usize) -> Result<Permit, Error> {
+        let mut permit = self.empty_permit();
+        permit.grow(amount)?;
+        Ok(permit)
+    }
+
+    /// Counts what exists already and cannot be refused. Until it is released, the limit admits that much less.
+    pub fn overdraw(&self, amount: usize) -> Permit {
+        self.levels().for_each(|level| _ = level.0.used.fetch_add(amount, Ordering::SeqCst));
+        Permit { limit: self.clone(), amount }
+    }
+
+    /// This limit, and those that it is a share of.
+    fn levels(&self) -> impl Iterator<Item = &Self> {
+        std::iter::successors(Some(self), |level| level.0.parent.as_ref())
+    }
+
+    fn overloaded(&self) -> Error {
+        Error::Overloaded { what: self.0.kind.describe(self.0.parent.is_some() && self.0.kind.caps_owners()) }
+    }
+
+    /// Adds `amount` on all levels or on none. `size_of` gives the size of a level.
+    fn take(&self, amount: usize, size_of: fn(&Self) -> usize) -> Result<(), Error> {
+        let size = size_of(self);
+        let fits = |used: usize| used.checked_add(amount).filter(|sum| *sum <= size);
+        self.0.used.fetch_update(Ordering::SeqCst, Ordering::SeqCst, fits).map_err(|_| self.overloaded())?;
+
+        let Some(parent) = &self.0.parent else { return Ok(()) };
+        parent.take(amount, size_of).inspect_err(|_| _ = self.0.used.fetch_sub(amount, Ordering::SeqCst))
+    }
+
+    fn release(&self, amount: usize) {
+        if amount == 0 {
+            return;
+        }
+
+        self.levels().for_each(|level| _ = level.0.used.fetch_sub(amount, Ordering::SeqCst));
+        let whole = self.whole();
+        if whole.0.has_waiters.load(Ordering::SeqCst) {
+            whole.change_queue(|_| ());
+        }
+    }
+
+    /// Changes the queue of a whole limit, and serves the waiters that fit afterwards.
+    fn change_queue<T>(&self, change: impl FnOnce(&mut Queue) -> T) -> T {
+        let mut queue = self.0.queue.lock();
+        let result = change(&mut queue);
+        // The flag is set before the use is read, so a concurrent release is seen here, or sees the flag.
+        self.0.has_waiters.store(true, Ordering::SeqCst);
+        let granted = Vec::from_iter(std::iter::from_fn(|| queue.serve_next()));
+        self.0.has_waiters.store(!queue.owners.is_empty(), Ordering::SeqCst);
+        drop(queue);
+
+        // A waiter that has just given up releases its permit here, which needs the lock.
+        granted.into_iter().for_each(|(grant, permit)| _ = grant.send(permit));
+        result
+    }
+
+    async fn wait(&self, amount: usize, deadline: Instant) -> Result<Permit, Error> {
+        let whole = self.whole();
+        if amount == 0 {
+            return Ok(self.empty_permit());
+        }
+        if let Some(Ok(permit)) = (!whole.0.has_waiters.load(Ordering::SeqCst)).then(|| self.admit(amount)) {
+            return Ok(permit);
+        }
+
+        let (grant, mut granted) = oneshot::channel();
+        let waiter = Waiter { amount: amount.min(self.0.size), since: Instant::now(), grant };
+        let _place = Place { share: self, ticket: whole.change_queue(|queue| queue.push(self, waiter)) };
+        if Instant::now() >= deadline {
+            return granted.try_recv().map_err(|_| whole.overloaded());
+        }
+        timeout_at(deadline, granted).await.ok().and_then(Result::ok).ok_or_else(|| whole.overloaded())
+    }
+}
+
+impl Queue {
+    fn push(&mut self, share: &Limit, waiter: Waiter) -> u64 {
+        self.tickets += 1;
+        match self.owners.iter_mut().find(|owner| owner.share == *share) {
+            Some(owner) => _ = owner.waiters.insert(self.tickets, waiter),
+            None => self.owners.push_back(Owner { share: share.clone(), waiters: [(self.tickets, waiter)].into() }),
+        }
+        self.tickets
+    }
+
+    fn remove(&mut self, share: &Limit, ticket: u64) {
+        self.owners.retain_mut(|owner| {
+            if owner.share == *share {
+                owner.waiters.remove(&ticket);
+            }
+            !owner.waiters.is_empty()
+        });
+    }
+
+    /// Makes the permit of the next waiter, if it fits. An owner that has its share is passed over. Otherwise nobody
+    /// overtakes the next waiter, because a large one would never be served.
+    fn serve_next(&mut self) -> Option<(oneshot::Sender<Permit>, Permit)> {
+        let (place, amount) = self.owners.iter().enumerate().find_map(|(place, Owner { share, waiters })| {
+            let amount = waiters.values().next()?.amount;
+            let has_share = share.0.parent.is_some() && share.used() > 0 && share.free() < amount;
+            (!has_share).then_some((place, amount))
+        })?;
+        self.owners[place].share.take(amount, |level| level.0.size).ok()?;
+
+        let mut owner = self.owners.remove(place).expect("the place was just found");
+        let (_, waiter) = owner.waiters.pop_first().expect("an owner has a waiter");
+        let permit = Permit { limit: owner.share.clone(), amount };
+        self.owners.extend(Some(owner).filter(|owner| !owner.waiters.is_empty()));
+        Some((waiter.grant, permit))
+    }
+}
+
+/// Leaves the queue when a wait ends in any way.
+struct Place<'l> {
+    share: &'l Limit,
+    ticket: u64,
+}
+
+impl Drop for Place<'_> {
+    fn drop(&mut self) {
+        self.share.whole().change_queue(|queue| queue.remove(self.share, self.ticket));
+    }
+}
+
+/// A part of a limit. Dropping the permit releases it.
+#[derive(Debug)]
+#[must_use = "dropping a permit releases it"]
+pub struct Permit {
+    limit: Limit,
+    amount: usize,
+}
+
+impl Permit {
+    /// Takes `more` without waiting.
+    ///
+    /// # Errors
+    /// [`Error::Overloaded`] if it does not fit. The permit keeps what it has.
+    pub fn grow(&mut self, more: usize) -> Result<(), Error> {
+        if more > 0 {
+            self.limit.take(more, Limit::size)?;
+            self.amount += more;
+        }
+        Ok(())
+    }
+
+    /// Releases all but `amount`.
+    pub fn shrink_to(&mut self, amount: usize) {
+        let surplus = self.amount.saturating_sub(amount);
+        self.amount -= surplus;
+        self.limit.release(surplus);
+    }
+
+    /// What it holds, in the unit of its limit.
+    pub fn amount(&self) -> usize {
+        self.amount
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        self.limit.release(self.amount);
+    }
+}
+
+/// All permits of one piece of work, such as a request.
+#[derive(Debug, Default)]
+pub struct Permits {
+    held: Vec<Permit>,
+    /// The permits of the work that this is a part of.
+    outer: Option<Arc<Permits>>,
+}
+
+impl From<Vec<Permit>> for Permits {
+    fn from(held: Vec<Permit>) -> Self {
+        Self { held, outer: None }
+    }
+}
+
+impl Permits {
+    /// The permits for a part of the work that has `outer`. They keep `outer` until the part has ended too.
+    pub fn within(outer: &Arc<Self>) -> Self {
+        Self { held: Vec::new(), outer: Some(Arc::clone(outer)) }
+    }
+
+    /// Adds a permit that was taken without waiting.
+    pub fn push(&mut self, permit: Permit) {
+        self.held.push(permit);
+    }
+
+    /// Waits in the queue of `limit` for `amount`, or for the whole limit if that is less. With a deadline that has
+    /// passed, it succeeds only if the waiter is served at once.
+    ///
+    /// # Errors
+    /// [`Error::Overloaded`] at the deadline. [`Error::Internal`] if the work holds this kind or a later one, also if
+    /// the limit is free, so that any test of the caller finds the mistake.
+    pub async fn wait(&mut self, limit: &Limit, amount: usize, deadline: Instant) -> Result<(), Error> {
+        let wanted = limit.0.kind;
+        if let Some(held) = self.last_kind().filter(|held| *held >= wanted) {
+            return Err(Error::Internal(format!("work that holds {held:?} must not wait for {wanted:?}")));
+        }
+        self.held.push(limit.wait(amount, deadline).await?);
+        Ok(())
+    }
+
+    fn last_kind(&self) -> Option<LimitKind> {
+        let own = self.held.iter().map(|permit| permit.limit.0.kind).max();
+        own.max(self.outer.as_deref().and_then(Self::last_kind))
+    }
+}

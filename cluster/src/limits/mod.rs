@@ -1,0 +1,20 @@
+//! The one mechanism that limits memory, files and threads: a [`Limit`] of some [`LimitKind`], and its [`Permit`]s.
+//!
+//! Waits cannot form a cycle, because of three rules:
+//!
+//! 1. [`Limit::admit`] never waits, so it can be called with any permits.
+//! 2. [`Permits::wait`] is the only wait. It has a deadline, and refuses a kind that does not come after all kinds that
+//!    the work holds.
+//! 3. Whoever releases a permit passes it on to the waiters, so a waiter that is not polled delays no other one.
+//!
+//! `docs/INTERNALS.md` lists who holds each kind, and across which waits.
+
+mod kind;
+mod limit;
+mod node;
+#[cfg(test)]
+mod tests;
+
+pub use self::kind::LimitKind;
+pub use self::limit::{Limit, LimitStatus, Permit, Permits};
+pub(crate) use self::node::{NodeLimits, Shares};

@@ -1,0 +1,149 @@
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, join_all};
+use parking_lot::Mutex;
+use tidegate_model::error::Error;
+use tokio::time::Instant;
+
+use super::*;
+
+const LONG: Duration = Duration::from_secs(60);
+
+fn wait(limit: &Limit, amount: usize) -> BoxFuture<'_, Permits> {
+    Box::pin(async move {
+        let mut permits = Permits::default();
+        permits.wait(limit, amount, Instant::now() + LONG).await.unwrap();
+        permits
+    })
+}
+
+/// Begins a wait that is not served yet.
+#[track_caller]
+fn queued(limit: &Limit, amount: usize) -> BoxFuture<'_, Permits> {
+    let mut waiting = wait(limit, amount);
+    assert!((&mut waiting).now_or_never().is_none());
+    waiting
+}
+
+#[test]
+fn a_limit_is_exceeded_only_by_an_overdraft() {
+    let limit = Limit::new(LimitKind::Requests, 10);
+    let mut first = limit.admit(6).unwrap();
+    assert!(limit.admit(5).is_err() && first.grow(usize::MAX).is_err());
+    first.grow(4).unwrap();
+    first.shrink_to(8);
+    assert_eq!((first.amount(), limit.used()), (8, 8));
+
+    let overdraft = limit.share().overdraw(5);
+    assert!(limit.used() == 13 && limit.admit(1).is_err());
+    drop((first, overdraft));
+    assert_eq!(limit.used(), 0);
+}
+
+#[test]
+fn a_share_of_a_share_leaves_room_on_both_levels() {
+    let user = Limit::new(LimitKind::Pushes, 64).share();
+    let queues = [user.share(), user.share()];
+    let _first = queues[0].admit(36).unwrap();
+    assert_eq!([queues[0].free(), queues[1].free(), user.free(), user.whole().share().free()], [0, 9, 12, 21]);
+}
+
+#[tokio::test]
+async fn work_waits_only_for_later_kinds() {
+    let [earlier, held, later] =
+        [LimitKind::KafkaFrames, LimitKind::KafkaRequests, LimitKind::Cores].map(|kind| Limit::new(kind, 9));
+    let outer = Arc::new(wait(&held, 1).await);
+    for (limit, is_allowed) in [(&earlier, false), (&held, false), (&later, true)] {
+        let result = Permits::within(&outer).wait(limit, 1, Instant::now()).await;
+        assert_eq!(result.is_ok(), is_allowed, "{limit:?}");
+    }
+}
+
+/// The waiters are never polled again before the assertions, as in a task that is busy with something else.
+#[tokio::test]
+async fn small_waiters_do_not_overtake_a_large_one() {
+    let limit = Limit::new(LimitKind::KafkaReserve, 10);
+    let held = limit.admit(5).unwrap();
+    let large = queued(&limit, 8);
+    let small = queued(&limit, 2);
+    assert_eq!(limit.status(Instant::now()).waiters, 2);
+
+    drop(held);
+    assert_eq!(limit.status(Instant::now()), LimitStatus { used: 10, size: 10, ..LimitStatus::default() });
+    drop((large, small));
+    assert_eq!(limit.used(), 0);
+}
+
+#[tokio::test]
+async fn a_waiter_that_gives_up_lets_the_next_one_go() {
+    let limit = Limit::new(LimitKind::KafkaReserve, 10);
+    let _held = limit.admit(5).unwrap();
+    let large = queued(&limit, 8);
+    let small = queued(&limit, 2);
+    let late = Permits::default().wait(&limit, 1, Instant::now() + Duration::from_millis(1)).await;
+    assert!(matches!(late, Err(Error::Overloaded { .. })), "{late:?}");
+
+    drop(large);
+    assert!(small.now_or_never().is_some());
+}
+
+#[tokio::test]
+async fn an_owner_that_has_its_share_delays_no_other_one() {
+    let limit = Limit::new(LimitKind::KafkaReserve, 100);
+    let [greedy, modest] = [limit.share(), limit.share()];
+    let held = wait(&greedy, 75).await;
+    let backlog = [(); 3].map(|()| queued(&greedy, 10));
+    assert!(wait(&modest, 10).now_or_never().is_some());
+
+    drop((backlog, held));
+    assert!(wait(&modest, 1_000).now_or_never().is_some(), "any amount is served when it is alone");
+}
+
+#[tokio::test]
+async fn owners_take_turns() {
+    let cores = Limit::new(LimitKind::Cores, 1);
+    let shares = [cores.share(), cores.share()];
+    let order = Mutex::new(Vec::new());
+    let job = async |owner: usize| {
+        let _core = wait(&shares[owner], 1).await;
+        order.lock().push(owner);
+        tokio::task::yield_now().await;
+    };
+    join_all([0, 0, 0, 0, 0, 1].map(&job)).await;
+    assert_eq!(*order.lock(), [0, 0, 1, 0, 0, 0]);
+}
+
+/// A lost wake-up would leave a task waiting until its deadline.
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_waiters_are_all_served() {
+    let limit = Limit::new(LimitKind::KafkaReserve, 16);
+    let owners = [limit.clone(), limit.share(), limit.share()];
+    let in_use = Arc::new(AtomicUsize::new(0));
+    let tasks = (0..12).map(|task| {
+        let owner = owners[task % owners.len()].clone();
+        let in_use = Arc::clone(&in_use);
+        tokio::spawn(async move {
+            for amount in (task..task + 2_000).map(|round| 1 + round % 16) {
+                // Most of these give up.
+                drop(wait(&owner, amount).now_or_never());
+                let _permits = wait(&owner, amount).await;
+                assert!(in_use.fetch_add(amount, Ordering::SeqCst) + amount <= 16);
+                tokio::task::yield_now().await;
+                in_use.fetch_sub(amount, Ordering::SeqCst);
+            }
+        })
+    });
+    join_all(tasks).await.into_iter().for_each(Result::unwrap);
+    assert_eq!(limit.status(Instant::now()), LimitStatus { size: 16, ..LimitStatus::default() });
+}
+
+#[test]
+fn internals_lists_all_kinds_in_their_order() {
+    let page = include_str!("../../../docs/INTERNALS.md");
+    let rows = page.lines().skip_while(|line| !line.starts_with("| limit | size |")).skip(2);
+    let listed = Vec::from_iter(rows.map_while(|row| row.strip_prefix("| `")?.split('`').next()));
+    assert_eq!(listed, Vec::from_iter(LimitKind::ALL.iter().map(|kind| kind.as_str())));
+}
