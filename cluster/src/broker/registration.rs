@@ -42,7 +42,7 @@ impl Broker {
         let Ok(version) = decision else { return };
 
         // The second part is for the disk, which may still be busy at the end of a hand-over.
-        if timeout(HAND_OVER_MAX + STOP_TIMEOUT, self.partitions().wait_for_roles(version)).await.is_err() {
+        if timeout(HAND_OVER_MAX + STOP_TIMEOUT, self.partitions().wait_for_open_roles(version)).await.is_err() {
             tracing::warn!("the node stops before all its partitions are handed over; their waiting writes fail");
         }
     }
@@ -91,6 +91,7 @@ impl Broker {
         self.inner.partitions.spawn(|_| self.clone().report_health());
         self.inner.partitions.spawn(|_| self.clone().run_compaction());
         self.inner.partitions.spawn(|_| self.clone().resign());
+        self.inner.partitions.spawn(|_| self.clone().replace_damaged());
         self.inner.partitions.spawn(|_| self.clone().abort_orphans());
         if self.config().peer_address.is_some() {
             self.inner.partitions.spawn(|_| self.clone().stay_online());
@@ -187,7 +188,7 @@ impl Broker {
         }
     }
 
-    /// Gives up the partitions whose logs have failed on this node, and copies damaged replicas anew.
+    /// Gives up the partitions whose logs have failed on this node.
     pub(super) async fn resign(self) {
         loop {
             sleep(RESIGN_INTERVAL).await;
@@ -200,6 +201,13 @@ impl Broker {
                 // A failed proposal is made again in the next round.
                 let _ = self.quorum().propose(Command::Resign { partitions }).await;
             }
+        }
+    }
+
+    /// Replicates damaged replicas again. This waits for the disk, so it is not a part of [`Broker::resign`].
+    async fn replace_damaged(self) {
+        loop {
+            sleep(RESIGN_INTERVAL).await;
             self.discard_damaged().await;
         }
     }

@@ -14,7 +14,7 @@ use std::time::Duration;
 use tidegate_model::error::Error;
 use tidegate_model::metadata::command::PartitionId;
 use tidegate_model::metadata::evidence::Doubt;
-use tidegate_model::metadata::image::PartitionState;
+use tidegate_model::metadata::image::{PartitionState, Topic};
 use tidegate_types::{LeaderEpoch, NodeId, TopicPartition};
 use tokio::time::sleep;
 
@@ -33,7 +33,7 @@ impl PartitionRegistry {
         let mut closed = Vec::new();
         for id in self.faults.partitions_with(FaultKind::ReplicaDamaged) {
             let _changing = self.changing.lock().await;
-            let Some((_, slot, state)) = self.slot(id) else { continue };
+            let Some((topic, slot, state)) = self.slot(id) else { continue };
             if state.leader.is_none_or(|leader| leader == self.config.node_id) {
                 continue;
             }
@@ -43,12 +43,14 @@ impl PartitionRegistry {
                 if partition.offsets().role.refusal().is_none() {
                     continue;
                 }
-                self.replace_slot(id, Slot::Failed(Error::LeaderUnavailable));
+                self.replace_slot(&topic, partition.id().partition, Slot::Failed(Error::LeaderUnavailable)).await;
                 // A failed last sync does not matter, since the log is given up.
                 let _ = partition.close().await;
                 self.closed_in.lock().remove(&id);
             }
 
+            // The replica may have taken part in a later epoch until it was closed.
+            let Some((.., state)) = self.slot(id) else { continue };
             let closed_in = *self.closed_in.lock().entry(id).or_insert(state.leader_epoch);
             if !is_given_up(&state, self.config.node_id, closed_in) {
                 closed.push((id, state.leader_epoch));
@@ -62,7 +64,7 @@ impl PartitionRegistry {
         let closed = self.closed_in.lock().clone();
         for (id, closed_in) in closed {
             let _changing = self.changing.lock().await;
-            let Some((name, Slot::Failed(_), state)) = self.slot(id) else {
+            let Some((topic, Slot::Failed(_), state)) = self.slot(id) else {
                 self.closed_in.lock().remove(&id);
                 continue;
             };
@@ -71,7 +73,9 @@ impl PartitionRegistry {
             }
 
             let store = Arc::clone(&self.store);
-            let (topic, _) = id;
+            let (_, index) = id;
+            let name = TopicPartition { topic: topic.name.clone(), partition: index };
+            let topic = topic.id;
             let partition = name.clone();
             if let Err(error) = blocking(move || store.set_aside_damaged(&partition, topic)).await {
                 tracing::warn!(partition = %name, %error, "the damaged replica was not set aside; the node will try again");
@@ -103,11 +107,10 @@ impl PartitionRegistry {
         }
     }
 
-    fn slot(&self, (topic, index): PartitionId) -> Option<(TopicPartition, Slot, PartitionState)> {
+    fn slot(&self, (topic, index): PartitionId) -> Option<(Arc<Topic>, Slot, PartitionState)> {
         let topics = self.topics.load();
         let open = topics.get(&topic)?;
-        let name = TopicPartition { topic: open.topic.name.clone(), partition: index };
-        Some((name, open.slots.get(&index)?.clone(), open.topic.partition(index)?.clone()))
+        Some((Arc::clone(&open.topic), open.slots.get(&index)?.clone(), open.topic.partition(index)?.clone()))
     }
 
     /// Reads all logs, one after the other and slowly, again and again.

@@ -3,7 +3,8 @@
 //! | file | subject |
 //! |---|---|
 //! | [`registry`] | finding an open partition |
-//! | `reconcile` | opening, closing and removing partitions when the metadata changes |
+//! | `assignments` | giving the open partitions their roles when the metadata changes |
+//! | `reconcile` | opening, closing and removing their logs |
 //! | `startup` | opening all partitions when the node starts, closing them when it stops |
 //! | `checkpoints` | saving recovery points and high watermarks |
 //! | `journal` | syncing the segments whose records are in the journal |
@@ -13,6 +14,7 @@
 //! | `health`, `lag` | faults, free disk space and the lag of followers, for operators |
 //! | `capacity` | the limit on the number of partitions |
 
+mod assignments;
 mod capacity;
 mod checkpoints;
 mod compaction;

@@ -1,21 +1,22 @@
 //! Opens, closes and removes partitions, so that this node has those that the metadata assigns to it.
 //!
-//! Opening a log reads it, and removing one deletes its files: both run on threads that may block.
+//! Opening a log reads it, and removing one deletes its files: both run on threads that may block. Meanwhile the
+//! open partitions go on to get their [roles](super::assignments).
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::Ordering;
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
 use tidegate_model::error::Error;
 use tidegate_model::metadata::command::PartitionId;
-use tidegate_model::metadata::image::{Topic, VersionedImage};
+use tidegate_model::metadata::image::Topic;
 use tidegate_model::tasks::{Running, run_blocking, spawn};
 use tidegate_storage::{NewLog, PartitionLog, RecoveryReport, RetiredLog};
 use tidegate_types::{PartitionIndex, TopicPartition};
 
-use super::registry::{OpenTopic, OpenTopics, PartitionRegistry, Slot};
+use super::registry::{OpenTopic, PartitionRegistry, Slot, Slots, TopicSlots};
 use super::removal::remove_slowly;
 use crate::faults::FaultKind;
 use crate::partition::{Assignment, Partition, RoleChange};
@@ -37,78 +38,71 @@ enum Attempt {
 }
 
 impl PartitionRegistry {
-    /// Reconciles the partitions with each new version of the metadata.
-    pub(super) async fn follow_metadata(self: Arc<Self>) {
-        let mut metadata = self.metadata.clone();
-        while metadata.changed().await.is_ok() {
-            let published = metadata.borrow_and_update().clone();
-            self.reconcile(&published).await;
+    /// Reconciles the logs with each version of the metadata that the partitions have got.
+    pub(super) async fn follow_assignments(self: Arc<Self>) {
+        let mut assigned = self.assigned.subscribe();
+        loop {
+            self.reconcile().await;
+            // An error is impossible: the sender belongs to `self`.
+            let _ = assigned.changed().await;
         }
     }
 
-    /// Removes the partitions of deleted topics, opens new ones, and passes on changed configs.
-    pub(super) async fn reconcile(&self, published: &VersionedImage) {
+    /// Removes the logs of deleted topics and of moved replicas, and opens new ones.
+    pub(super) async fn reconcile(&self) {
         let _changing = self.changing.lock().await;
-        let before = self.topics.load_full();
-        let image = &published.image;
-        let exists =
-            |open: &OpenTopic| image.topics.get(&open.topic.name).is_some_and(|topic| topic.id == open.topic.id);
-        let (kept, deleted): (OpenTopics, OpenTopics) =
-            before.iter().map(|(id, open)| (*id, Arc::clone(open))).partition(|(_, open)| exists(open));
-        if !deleted.is_empty() {
-            // Deleted topics leave the map first, because no request may find a log that is being removed. They are
-            // renamed before any partition is opened, because a new topic of the same name uses the same directories.
-            self.topics.store(Arc::new(kept));
-            for open in deleted.values() {
-                let retired = self.retire_partitions(&open.topic, &open.slots).await;
-                self.deletions.begin(open.topic.id, retired);
-                self.faults.forget(open.topic.id);
-                self.context.counts.forget(&open.topic.name);
+        let mut pending = self.deleted.lock().await;
+        let deleted = std::mem::take(&mut *pending);
+        let version = *self.assigned.borrow();
+        let mut changed = Vec::from_iter(self.topics.load().values().filter(|open| !open.is_reconciled).cloned());
+        drop(pending);
+
+        // These come first, because a new topic of the same name uses the same directories.
+        for TopicSlots { topic, slots } in deleted {
+            let retired = self.retire_partitions(&topic, &slots).await;
+            self.deletions.begin(topic.id, retired);
+            self.faults.forget(topic.id);
+            // Logs that were opened after the deletion have got new counters.
+            if self.topics.load().values().all(|open| open.topic.name != topic.name) {
+                self.context.counts.forget(&topic.name);
             }
         }
-        let mut after = OpenTopics::new();
-        for topic in image.topics.values() {
-            let open = match before.get(&topic.id) {
-                Some(open) if Arc::ptr_eq(&open.topic, topic) => Arc::clone(open),
-                known => Arc::new(self.open_topic(topic, known.map(Arc::as_ref)).await),
-            };
-            after.insert(topic.id, open);
+
+        changed.sort_by(|a, b| a.topic.name.cmp(&b.topic.name));
+        let mut opened = Vec::new();
+        for open in changed {
+            self.remove_moved(&open).await;
+            opened.push(TopicSlots { slots: self.open_missing(&open).await, topic: Arc::clone(&open.topic) });
         }
-        self.topics.store(Arc::new(after));
-        self.context.role_changes.send_modify(|changes| *changes += 1);
-        self.version.send_replace(published.version);
+        if !opened.is_empty() {
+            self.insert(opened).await;
+        }
+        self.version.send_replace(version);
     }
 
-    /// The role of this node's copy of a partition; `None` if it has no copy.
-    pub(super) fn assignment(&self, topic: &Topic, index: PartitionIndex) -> Option<Assignment> {
-        Assignment::of(topic, index, self.config.node_id)
+    /// A moved replica stays in the map during its hand-over, because its followers still call it.
+    async fn remove_moved(&self, OpenTopic { topic, slots, .. }: &OpenTopic) {
+        let mut moved = slots.clone();
+        moved.retain(|index, _| !self.is_replica(topic, *index));
+        if moved.is_empty() {
+            return;
+        }
+
+        let hand_overs = moved.iter().filter_map(|(index, slot)| {
+            Some(slot.partition()?.until_retired(Assignment::as_replica(topic, *index, self.config.node_id)?.role))
+        });
+        join_all(Vec::from_iter(hand_overs)).await;
+
+        let moved = self.take_moved(topic.id, &moved).await;
+        let retired = self.retire_partitions(topic, &moved).await;
+        spawn(remove_slowly(retired, Arc::clone(&self.removing)));
     }
 
-    async fn open_topic(&self, topic: &Arc<Topic>, known: Option<&OpenTopic>) -> OpenTopic {
-        let mut slots = known.map(|open| open.slots.clone()).unwrap_or_default();
-        let moved: HashMap<_, _> = slots.extract_if(|index, _| self.assignment(topic, *index).is_none()).collect();
-        if !moved.is_empty() {
-            let retirements = moved.iter().filter_map(|(index, slot)| {
-                Some(slot.partition()?.retire(Assignment::as_replica(topic, *index, self.config.node_id)?))
-            });
-            join_all(Vec::from_iter(retirements)).await;
-            let retired = self.retire_partitions(topic, &moved).await;
-            spawn(remove_slowly(retired, Arc::clone(&self.removing)));
-        }
-        if known.is_some_and(|open| open.topic.config != topic.config) {
-            for partition in slots.values().filter_map(Slot::partition) {
-                partition.configure(topic.config.clone());
-            }
-        }
-        let indexes = (0..topic.partition_count()).map(PartitionIndex::new);
-        let assigned = indexes.filter_map(|index| Some((index, self.assignment(topic, index)?)));
-        let (known_slots, new): (Vec<_>, Vec<_>) = assigned.partition(|(index, _)| slots.contains_key(index));
-        for (index, assignment) in known_slots {
-            let before = known.and_then(|open| self.assignment(&open.topic, index));
-            if let Some(partition) = slots[&index].partition().filter(|_| before.as_ref() != Some(&assignment)) {
-                partition.set_role(assignment).await;
-            }
-        }
+    async fn open_missing(&self, open: &OpenTopic) -> Slots {
+        let topic = &open.topic;
+        let missing = (0..topic.partition_count()).map(PartitionIndex::new).filter(|index| self.lacks(open, *index));
+        let new = Vec::from_iter(missing.filter_map(|index| Some((index, self.assignment(topic, index)?))));
+
         let is_starting = self.unopened.load(Ordering::Relaxed) > 0;
         let mut created = self.create_together(topic, &new).await;
         let mut opening = stream::iter(new)
@@ -117,6 +111,7 @@ impl PartitionRegistry {
                 async move { (index, self.open_partition(topic, index, assignment, log, Attempt::First).await) }
             })
             .buffer_unordered(if is_starting { self.config.recovery_threads.max(1) } else { AT_ONCE_MAX });
+        let mut slots = Slots::new();
         let mut opened = Vec::new();
         while let Some((index, slot)) = opening.next().await {
             opened.extend(slot.partition().map(|partition| partition.id().clone()));
@@ -125,10 +120,7 @@ impl PartitionRegistry {
             slots.insert(index, slot);
         }
         self.note_logs(opened).await;
-
-        let keyless_records = known.map_or(0, |open| open.keyless_records.load(Ordering::Relaxed));
-        let counts = self.context.counts.of_topic(&topic.name);
-        OpenTopic { topic: Arc::clone(topic), slots, counts, keyless_records: AtomicU32::new(keyless_records) }
+        slots
     }
 
     /// Creates the new logs of a large topic. The others are opened one by one, also after an error.
@@ -282,29 +274,16 @@ impl PartitionRegistry {
         if slot.partition().is_some() {
             tracing::info!(topic = %known.topic.name, partition = %index, "the partition is open again");
         }
-        self.replace_slot((id, index), slot);
+        self.replace_slot(&known.topic, index, slot).await;
     }
 
-    /// The caller holds `changing`.
-    pub(super) fn replace_slot(&self, (id, index): PartitionId, slot: Slot) {
-        let mut topics = OpenTopics::clone(&self.topics.load());
-        let Some(known) = topics.get_mut(&id) else { return };
-
-        let keyless_records = AtomicU32::new(known.keyless_records.load(Ordering::Relaxed));
-        let mut slots = known.slots.clone();
-        slots.insert(index, slot);
-        *known = Arc::new(OpenTopic {
-            topic: Arc::clone(&known.topic),
-            slots,
-            counts: known.counts.clone(),
-            keyless_records,
-        });
-        self.topics.store(Arc::new(topics));
-        self.context.role_changes.send_modify(|changes| *changes += 1);
+    /// `topic` is the version with which the slot was made. The caller holds `changing`.
+    pub(super) async fn replace_slot(&self, topic: &Arc<Topic>, index: PartitionIndex, slot: Slot) {
+        self.insert(vec![TopicSlots { topic: Arc::clone(topic), slots: Slots::from([(index, slot)]) }]).await;
     }
 
     /// Closes partitions that were deleted or moved to other nodes, and takes their files out of use.
-    async fn retire_partitions(&self, topic: &Topic, slots: &HashMap<PartitionIndex, Slot>) -> Vec<RetiredLog> {
+    async fn retire_partitions(&self, topic: &Topic, slots: &Slots) -> Vec<RetiredLog> {
         let ids: Vec<_> =
             slots.keys().map(|index| TopicPartition { topic: topic.name.clone(), partition: *index }).collect();
         let open = Vec::from_iter(slots.values().filter_map(Slot::partition).cloned());

@@ -56,10 +56,21 @@ impl Slot {
     }
 }
 
+pub(super) type Slots = HashMap<PartitionIndex, Slot>;
+
+/// Partitions that are not in the map, with the version of their topic that they have been told.
+#[derive(Debug)]
+pub(super) struct TopicSlots {
+    pub(super) topic: Arc<Topic>,
+    pub(super) slots: Slots,
+}
+
 #[derive(Debug)]
 pub(super) struct OpenTopic {
     pub(super) topic: Arc<Topic>,
-    pub(super) slots: HashMap<PartitionIndex, Slot>,
+    pub(super) slots: Slots,
+    /// Whether the slots are exactly this node's replicas.
+    pub(super) is_reconciled: bool,
     pub(super) counts: Counts,
     /// Records without a key, counted to spread them over the partitions.
     pub(super) keyless_records: AtomicU32,
@@ -95,12 +106,16 @@ pub(crate) struct PartitionRegistry {
     pub(super) context: PartitionContext,
     pub(super) faults: Arc<Faults>,
     pub(super) topics: ArcSwap<OpenTopics>,
-    /// Held by the task that changes `topics`.
+    /// Held while logs are opened or closed, or while their offsets are saved. It is taken before `deleted`.
     pub(super) changing: Mutex<()>,
+    /// The deleted topics whose logs are still open. Held while `topics` is replaced, and never during I/O.
+    pub(super) deleted: Mutex<Vec<TopicSlots>>,
     /// Held while the files of moved replicas are removed.
     pub(super) removing: Arc<Mutex<()>>,
     pub(crate) deletions: Deletions,
-    /// The metadata version that `topics` corresponds to.
+    /// The metadata version whose roles the open partitions have been told.
+    pub(super) assigned: watch::Sender<u64>,
+    /// The metadata version for which logs have been opened and closed.
     pub(super) version: watch::Sender<u64>,
     /// Partitions that the node's start has still to open.
     pub(super) unopened: AtomicUsize,
@@ -172,8 +187,10 @@ impl PartitionRegistry {
             faults: Faults::new(clock),
             topics: ArcSwap::default(),
             changing: Mutex::new(()),
+            deleted: Mutex::default(),
             removing: Arc::default(),
             deletions: Deletions::default(),
+            assigned: watch::channel(0).0,
             version: watch::channel(0).0,
             unopened: AtomicUsize::new(0),
             planned: parking_lot::Mutex::default(),

@@ -76,7 +76,7 @@ impl PartitionRegistry {
         if let Some(partition) = self.find(request) {
             return Called::Open(partition);
         }
-        if self.topics.load().contains_key(&request.topic) {
+        if self.topics.load().get(&request.topic).is_some_and(|open| !self.lacks(open, request.partition)) {
             return Called::Missing;
         }
 

@@ -20,7 +20,7 @@ use crate::peer::replication::{
 /// The partition of a call.
 pub(super) enum Called {
     Open(Arc<Partition>),
-    /// The node is opening a new topic. The follower is told to call again when that is done; the repeated calls for
+    /// The node is opening new logs. The follower is told to call again when that is done; the repeated calls for
     /// thousands of partitions would delay it.
     Opening(BoxFuture<'static, ()>),
     Missing,

@@ -15,7 +15,7 @@ use tidegate_storage::{LogKey, PreviousShutdown};
 use tidegate_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
-use super::registry::{PartitionRegistry, Slot};
+use super::registry::{PartitionRegistry, Slot, Slots};
 use crate::partition::Partition;
 
 /// The interval at which the metrics are set.
@@ -42,6 +42,7 @@ impl PartitionRegistry {
         self.open_all(&published).await;
         self.check_disk().await;
         self.spawn(Self::follow_metadata);
+        self.spawn(Self::follow_assignments);
         self.spawn(Self::write_checkpoints);
         self.spawn(Self::maintain_journal);
         self.spawn(Self::run_retention);
@@ -91,9 +92,15 @@ impl PartitionRegistry {
         Ok(())
     }
 
-    /// Waits until each open partition has begun the role that metadata `version` or a later one gives it.
+    /// Waits until all replicas of metadata `version` are open, and have begun its roles or later ones.
     pub(crate) async fn wait_for_roles(&self, version: u64) {
         self.wait_for_version(version).await;
+        self.wait_for_open_roles(version).await;
+    }
+
+    /// As [`PartitionRegistry::wait_for_roles`], but only for the partitions that are open already.
+    pub(crate) async fn wait_for_open_roles(&self, version: u64) {
+        self.wait_for_assignments(version).await;
         for (topic, partition) in self.all_open() {
             let Some(assignment) = self.assignment(&topic, partition.id().partition) else { continue };
             // An error means that the partition was closed.
@@ -145,7 +152,8 @@ impl PartitionRegistry {
         };
         let total = published.image.topics.values().map(assigned).sum();
         self.unopened.store(total, Ordering::Relaxed);
-        let mut opening = pin!(self.reconcile(published));
+        self.assign(published).await;
+        let mut opening = pin!(self.reconcile());
         let mut tick = interval_at(start + METRICS_INTERVAL, METRICS_INTERVAL);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut ticks = 0;
@@ -203,8 +211,9 @@ impl PartitionRegistry {
     async fn close_all(&self) -> (BTreeMap<TopicPartition, Offset>, bool) {
         let _changing = self.changing.lock().await;
         let topics = self.topics.load_full();
-        let partitions: Vec<_> =
-            topics.values().flat_map(|open| open.slots.values()).filter_map(Slot::partition).map(Arc::clone).collect();
+        let deleted = std::mem::take(&mut *self.deleted.lock().await);
+        let slots = topics.values().map(|open| &open.slots).chain(deleted.iter().map(|deleted| &deleted.slots));
+        let partitions = Vec::from_iter(slots.flat_map(Slots::values).filter_map(Slot::partition).cloned());
         let close = |partition: Arc<Partition>| async move {
             match partition.close().await {
                 Ok(synced) => Some((partition.id().clone(), synced)),

@@ -367,7 +367,9 @@ impl Gateway {
         let mut readable: Vec<_> = positions.iter().filter_map(open).collect();
         if readable.len() < positions.len() {
             // A new partition can be assigned before it is open.
-            self.broker.partitions().wait_for_version(self.metadata().version).await;
+            for position in &positions {
+                self.broker.partitions().wait_for_partition(&position.partition).await;
+            }
             readable = positions.iter().filter_map(open).collect();
         }
         let context = Arc::clone(self.broker.fetch_context());

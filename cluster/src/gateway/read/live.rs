@@ -34,10 +34,11 @@ impl Gateway {
     pub async fn open_log(&self, topic: &Topic, partition: PartitionIndex) -> Result<LogHandle, Error> {
         self.authorize_reading([topic.name.as_str()])?;
         check_restored(topic)?;
+        let id = TopicPartition { topic: topic.name.clone(), partition };
         if let Err(Error::LeaderUnavailable) = self.broker.partitions().leading(topic, partition) {
-            self.broker.partitions().wait_for_version(self.metadata().version).await;
+            self.broker.partitions().wait_for_partition(&id).await;
         }
-        let log = Box::pin(self.broker.logs().follow(&TopicPartition { topic: topic.name.clone(), partition })).await?;
+        let log = Box::pin(self.broker.logs().follow(&id)).await?;
         Ok(LogHandle::new(topic, log, None, Arc::clone(self.broker.fetch_context())))
     }
 

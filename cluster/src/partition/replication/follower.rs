@@ -43,7 +43,7 @@ const BACKOFF_MIN: Duration = Duration::from_millis(20);
 /// The longest pause after a failed call, and the pause after an error of this node's log.
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
-/// The longest hand-over of a removed replica. The node applies no other metadata meanwhile.
+/// The longest hand-over of a removed replica. The node opens no logs meanwhile.
 const RETIREMENT_MAX: Duration = Duration::from_secs(1);
 
 /// How long a follower waits for other trims before it begins again.
@@ -79,16 +79,17 @@ impl Partition {
         self.follow(&assignment);
     }
 
-    /// Lets a replica that a move has removed finish a [hand-over](super::hand_over) before it is closed.
+    /// Gives a replica that a move has removed its last role. It follows no new leader.
     pub(crate) async fn retire(&self, last: Assignment) {
-        let role = last.role;
+        // A partition that was closed needs no role.
+        let _ = self.mailbox.send(Message::Assign(last)).await;
+    }
+
+    /// Lets a retired replica finish its [hand-over](super::hand_over) before it is closed.
+    pub(crate) async fn until_retired(&self, last: RoleChange) {
         let mut offsets = self.watch();
-        let handed_over = async {
-            // Errors mean that the partition is closed.
-            let _ = self.mailbox.send(Message::Assign(last)).await;
-            let _ = offsets.wait_for(|now| !role.is_later_than(now.role)).await;
-        };
-        let _ = tokio::time::timeout(RETIREMENT_MAX, handed_over).await;
+        // An error means that the partition is closed.
+        let _ = tokio::time::timeout(RETIREMENT_MAX, offsets.wait_for(|now| !last.is_later_than(now.role))).await;
     }
 
     /// Starts to copy the log of the assigned leader when the role has begun. The copying from an earlier leader goes

@@ -127,6 +127,9 @@ impl Io for Faulty {
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
+        if path.extension().is_some_and(|extension| extension == "log") {
+            self.stall(|plan| plan.segment_removal_delay);
+        }
         let mut state = self.state();
         let entry = state.entry(path)?;
         state.node(path)?;

@@ -22,6 +22,8 @@ pub struct FaultPlan {
     pub write_delay: Duration,
     /// How long the removal of a directory takes.
     pub removal_delay: Duration,
+    /// How long the removal of a segment's `.log` file takes.
+    pub segment_removal_delay: Duration,
     /// Selects how much of a failed write is written, what a failed sync leaves, and the order of directory listings.
     /// With 0, a failed write and a failed sync leave nothing, and listings are sorted.
     pub seed: u64,

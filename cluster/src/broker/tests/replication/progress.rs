@@ -1,9 +1,9 @@
 //! Replication and changes of roles go on while the node has a backlog or bulk work.
 
 use super::super::*;
-use super::cluster::{Cluster, send_to, until};
+use super::cluster::{Cluster, FIRST, send_to, until};
 use super::world::{A, B};
-use crate::partition::PartitionOffsets;
+use crate::partition::{PartitionOffsets, RoleChange};
 
 /// Each batch begins an epoch, so the follower keeps it while it asks the leader about that epoch. Together the batches
 /// are more than the follower's memory for them.
@@ -26,5 +26,78 @@ async fn a_restarted_follower_copies_more_than_its_memory() {
     let mut metadata = cluster.brokers[A].quorum().watch();
     let is_in_sync = |now: &VersionedImage| now.image.partitions().all(|(.., state)| state.in_sync.len() == 2);
     until("B is in sync", metadata.wait_for(is_in_sync)).await.unwrap();
+    cluster.stop().await;
+}
+
+/// Creates a topic with one partition on all nodes, without waiting for its logs.
+fn begin_topic(cluster: &Cluster, name: &str) -> tidegate_types::TopicId {
+    let id = tidegate_types::TopicId::new(Uuid::new_v4());
+    cluster.shared.decide(Command::CreateTopic {
+        id,
+        name: TopicName::new(name).unwrap(),
+        created_at: cluster.brokers[A].now(),
+        assignments: vec![cluster.topic.partitions[0].replicas.clone()],
+        replication_factor: cluster.topic.replication_factor,
+        overrides: BTreeMap::new(),
+        saved_id: None,
+        owner: None,
+    });
+    id
+}
+
+/// B's disk completes no sync, so B is still opening the log of a new topic. That topic is deleted and created again
+/// meanwhile, so the log is obsolete when it is open.
+#[tokio::test(flavor = "multi_thread")]
+async fn roles_change_while_logs_are_opened() {
+    let cluster = Cluster::start(2, &[]).await;
+    cluster.write(A, "first").await.unwrap();
+    cluster.converged().await;
+
+    cluster.disks[B].set_plan(FaultPlan { sync_delay: Duration::MAX, ..FaultPlan::default() });
+    let steps = cluster.disks[B].steps();
+    let deleted = begin_topic(&cluster, "u");
+    let has_begun = async {
+        while cluster.disks[B].steps() == steps {
+            tokio::task::yield_now().await;
+        }
+    };
+    until("B opens the log", has_begun).await;
+    cluster.shared.decide(Command::DeleteTopic { id: deleted });
+    let created = begin_topic(&cluster, "u");
+
+    cluster.shared.move_leadership(FIRST, B);
+    let leading = RoleChange::Leading { epoch: cluster.state().leader_epoch };
+    let mut offsets = cluster.partition(B, FIRST).watch();
+    let leads = tokio::time::timeout(LONG, offsets.wait_for(|now| now.role == leading)).await.is_ok();
+    cluster.disks[B].set_plan(FaultPlan::default());
+    assert!(leads);
+
+    let partitions = cluster.brokers[B].partitions();
+    until("B has its logs", partitions.wait_for_roles(cluster.brokers[B].metadata().version)).await;
+    assert_eq!([deleted, created].map(|id| partitions.replica(id, FIRST).is_some()), [false, true]);
+    assert_eq!(cluster.write(B, "second").await, Ok(1));
+    cluster.stop().await;
+}
+
+/// The disk of the follower does not finish the removal of another topic's segment.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_trim_does_not_wait_for_the_files_of_another_topic() {
+    let cluster = Cluster::start(2, &[]).await;
+    let config = BTreeMap::from([("segment.bytes".to_owned(), "1048576".to_owned())]);
+    let new = NewTopic { name: TopicName::new("u").unwrap(), partitions: None, replication_factor: None, config };
+    let gateway = cluster.gateway(A);
+    let other = gateway.create_topic(new).await.unwrap();
+    let value = "x".repeat(600_000);
+    for _ in 0..2 {
+        let options = crate::ProduceOptions { partition: Some(FIRST), ..crate::ProduceOptions::default() };
+        Sent(produce::submit(&gateway, &other, options, &[text(&value)]).unwrap()).wait(LONG).await.unwrap();
+    }
+    cluster.write(A, "trimmed").await.unwrap();
+
+    cluster.disks[B].set_plan(FaultPlan { segment_removal_delay: Duration::MAX, ..FaultPlan::default() });
+    let results = [gateway.trim(&other, FIRST, 1).await, gateway.trim(&cluster.topic, FIRST, 1).await];
+    let written = cluster.write(A, "next").await;
+    cluster.disks[B].set_plan(FaultPlan::default());
+    assert!(results.iter().all(Result::is_ok) && written == Ok(1), "{results:?} {written:?}");
     cluster.stop().await;
 }

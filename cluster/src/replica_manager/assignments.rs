@@ -1,0 +1,149 @@
+//! Gives the open partitions the roles and configs of the metadata.
+//!
+//! A failover waits for this, so it never waits for the disk. Opening and closing logs is the work of
+//! [`reconcile`](super::reconcile), which may be several versions of the metadata behind.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use tidegate_model::metadata::image::{Topic, VersionedImage};
+use tidegate_types::{PartitionIndex, TopicId, TopicPartition};
+
+use super::registry::{OpenTopic, OpenTopics, PartitionRegistry, Slots, TopicSlots};
+use crate::partition::Assignment;
+
+impl PartitionRegistry {
+    /// Applies each new version of the metadata.
+    pub(super) async fn follow_metadata(self: Arc<Self>) {
+        let mut metadata = self.metadata.clone();
+        while metadata.changed().await.is_ok() {
+            let published = metadata.borrow_and_update().clone();
+            self.assign(&published).await;
+        }
+    }
+
+    /// Passes on changed roles and configs. Deleted topics leave the map, so that no request finds their logs.
+    pub(super) async fn assign(&self, published: &VersionedImage) {
+        let mut deleted = self.deleted.lock().await;
+        let before = self.topics.load_full();
+        let image = &published.image;
+        for OpenTopic { topic, slots, .. } in before.values().map(Arc::as_ref) {
+            if image.topics.get(&topic.name).is_none_or(|now| now.id != topic.id) {
+                self.context.counts.forget(&topic.name);
+                deleted.push(TopicSlots { topic: Arc::clone(topic), slots: slots.clone() });
+            }
+        }
+
+        let mut after = OpenTopics::new();
+        for topic in image.topics.values() {
+            let open = match before.get(&topic.id) {
+                Some(open) if Arc::ptr_eq(&open.topic, topic) => Arc::clone(open),
+                Some(open) => {
+                    self.update(&open.slots, &open.topic, topic).await;
+                    self.entry(topic, open.slots.clone(), Some(open))
+                }
+                None => self.entry(topic, Slots::new(), None),
+            };
+            after.insert(topic.id, open);
+        }
+        self.publish(after);
+        self.assigned.send_replace(published.version);
+    }
+
+    /// Adds slots, or replaces them. Each has the role that its topic had when it was opened, and gets the present one.
+    /// The caller holds `changing`.
+    pub(super) async fn insert(&self, opened: Vec<TopicSlots>) {
+        let mut deleted = self.deleted.lock().await;
+        let mut topics = OpenTopics::clone(&self.topics.load());
+        for new in opened {
+            let Some(open) = topics.get_mut(&new.topic.id) else {
+                deleted.push(new);
+                continue;
+            };
+            self.update(&new.slots, &new.topic, &open.topic).await;
+            let slots = open.slots.clone().into_iter().chain(new.slots).collect();
+            *open = self.entry(&open.topic, slots, Some(open));
+        }
+        self.publish(topics);
+    }
+
+    /// Takes those of the `moved` slots out of the map that the metadata has not given back meanwhile. The caller holds
+    /// `changing`.
+    pub(super) async fn take_moved(&self, topic: TopicId, moved: &Slots) -> Slots {
+        let _deleted = self.deleted.lock().await;
+        let mut topics = OpenTopics::clone(&self.topics.load());
+        let Some(open) = topics.get_mut(&topic) else { return Slots::new() };
+
+        let mut slots = open.slots.clone();
+        let taken = slots.extract_if(|index, _| moved.contains_key(index) && !self.is_replica(&open.topic, *index));
+        let taken = taken.collect();
+        *open = self.entry(&open.topic, slots, Some(open));
+        self.publish(topics);
+        taken
+    }
+
+    /// The role of this node's copy of a partition; `None` if it has no copy.
+    pub(super) fn assignment(&self, topic: &Topic, index: PartitionIndex) -> Option<Assignment> {
+        Assignment::of(topic, index, self.config.node_id)
+    }
+
+    pub(super) fn is_replica(&self, topic: &Topic, index: PartitionIndex) -> bool {
+        topic.partition(index).is_some_and(|state| state.replicas.contains(&self.config.node_id))
+    }
+
+    /// Whether this node has yet to open its replica of a partition.
+    pub(super) fn lacks(&self, open: &OpenTopic, index: PartitionIndex) -> bool {
+        self.is_replica(&open.topic, index) && !open.slots.contains_key(&index)
+    }
+
+    /// Waits until the open partitions have been told the roles of metadata `version` or a later one.
+    pub(super) async fn wait_for_assignments(&self, version: u64) {
+        // An error is impossible: the sender belongs to `self`.
+        let _ = self.assigned.subscribe().wait_for(|current| *current >= version).await;
+    }
+
+    /// Waits until a partition is as the present metadata says. Only a replica that is not open yet waits for the disk.
+    pub(crate) async fn wait_for_partition(&self, id: &TopicPartition) {
+        let VersionedImage { version, image } = self.metadata.borrow().clone();
+        self.wait_for_assignments(version).await;
+
+        let open = image.topic(id.topic.as_str()).and_then(|topic| self.topics.load().get(&topic.id).cloned());
+        if open.is_some_and(|open| self.lacks(&open, id.partition)) {
+            self.wait_for_version(version).await;
+        }
+    }
+
+    /// Tells partitions what has changed from `before` to `now`.
+    async fn update(&self, slots: &Slots, before: &Topic, now: &Topic) {
+        let has_new_config = before.config != now.config;
+        for (index, partition) in slots.iter().filter_map(|(index, slot)| Some((*index, slot.partition()?))) {
+            if has_new_config {
+                partition.configure(now.config.clone());
+            }
+            if let Some(assignment) = self.assignment(now, index) {
+                if self.assignment(before, index).as_ref() != Some(&assignment) {
+                    partition.set_role(assignment).await;
+                }
+            } else if let Some(last) = Assignment::as_replica(now, index, self.config.node_id) {
+                partition.retire(last).await;
+            }
+        }
+    }
+
+    fn entry(&self, topic: &Arc<Topic>, slots: Slots, before: Option<&OpenTopic>) -> Arc<OpenTopic> {
+        let mut indexes = (0..topic.partition_count()).map(PartitionIndex::new);
+        Arc::new(OpenTopic {
+            is_reconciled: indexes.all(|index| self.is_replica(topic, index) == slots.contains_key(&index)),
+            topic: Arc::clone(topic),
+            slots,
+            counts: self.context.counts.of_topic(&topic.name),
+            keyless_records: AtomicU32::new(before.map_or(0, |open| open.keyless_records.load(Ordering::Relaxed))),
+        })
+    }
+
+    /// The caller holds `deleted`.
+    fn publish(&self, topics: OpenTopics) {
+        self.topics.store(Arc::new(topics));
+        self.context.role_changes.send_modify(|changes| *changes += 1);
+    }
+}
