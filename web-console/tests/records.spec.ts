@@ -79,7 +79,7 @@ test('text, header and expression select records, and the progress is honest', {
   await expectFound(page, matching((it) => it.dest === 'HNL' && it.carrier === 'UA' && it.dep_delay! > 5).length);
   await expect(status(page)).toContainText(`Scanned ${FLIGHT_COUNT.toLocaleString('en')} of`);
 
-  // Slow enough to be stopped, and far below the time limit for one record.
+  // Slow enough to be stopped, and far below the limits for one record.
   const slow = 'value.all(a, value.all(b, a != "")) && value.none';
   await open(`topics/flights?filter=${encodeURIComponent(slow)}`);
   await expect(status(page)).toContainText('The expression had no result for');

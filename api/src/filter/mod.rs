@@ -195,8 +195,9 @@ impl Filter {
         };
         let texts = || [record.value, record.key].into_iter().chain(record.headers.iter().map(|it| it.value)).flatten();
         let expiry = || Schedule::of(record.headers).ok()?.expires_at;
-        // The reader cannot change its token's filter, so one record that takes too long would stop it for good.
-        let holds = self.of_token.as_ref().is_none_or(|filter| filter.evaluate(partition, record) == Ok(Some(true)))
+        // A record that is too expensive may be one that the token allows, so the reader has to learn of it.
+        let by_token = self.of_token.as_ref().map(|filter| filter.evaluate(partition, record)).transpose()?;
+        let holds = by_token.is_none_or(|result| result == Some(true))
             && self.key.as_ref().is_none_or(|key| record.key == Some(key.as_bytes()))
             && self
                 .key_prefix

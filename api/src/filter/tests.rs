@@ -95,15 +95,43 @@ fn mistakes_are_refused() {
     }
 }
 
-/// An expression that needs more than its time has no result, even if a later part would decide it. The next record has
-/// its own time.
+/// An expression that costs too much has no result, even if a later part would decide it. Each record has its own
+/// limit.
 #[test]
-fn the_time_is_limited() {
+fn the_cost_is_limited() {
     let filter = expression("value.all(a, value.all(b, a + b >= 0)) || true").compile_with(None, '?').unwrap().unwrap();
     assert_eq!(result(&filter, &format!("{:?}", [1; 3_000])), Err(TooExpensive(Offset::new(5).unwrap())));
     assert_eq!(result(&filter, "[1]"), Ok(Some(true)));
     let sums = expression(&format!("size(value{}) > 0", "+[1]".repeat(50))).compile_with(None, '?').unwrap().unwrap();
     assert_eq!(result(&sums, &format!("{:?}", vec![1; 1_000_000])), Err(TooExpensive(Offset::new(5).unwrap())));
+}
+
+/// The limits do not depend on the machine, so a test can name the last record that passes and the first that does not.
+#[test]
+fn the_limits_are_exact() {
+    let doubling = (0..12).fold("size(a) == 0".to_owned(), |inner, _| format!("[a + a].exists(a, {inner})"));
+    let list = |length: usize| format!("{:?}", vec![1; length]);
+    let text = |length: usize| "x".repeat(length);
+    for (source, cheap, expensive) in [
+        ("value.exists(i, i == 1)", list(166_666), list(166_667)),
+        ("size(value) > 0", list(1 << 19), list((1 << 19) + 1)),
+        ("size(value.filter(i, i == 1)) > 0", list(50_000), list(150_000)),
+        (&format!("![text].exists(a, {doubling})"), text(1_000), text(3_000)),
+    ] {
+        let filter = expression(source).compile_with(None, '?').unwrap().unwrap();
+        assert_eq!(
+            [result(&filter, &cheap).ok(), result(&filter, &expensive).ok()],
+            [Some(Some(true)), None],
+            "{source}"
+        );
+    }
+}
+
+/// Otherwise a loop that ends early would cost more in one evaluation than in the next.
+#[test]
+fn a_loop_visits_the_keys_of_a_map_in_their_order() {
+    let source = "value.map(name, name) == ['city', 'id', 'items', 'rate', 'total']";
+    assert_eq!(result(&expression(source).compile_with(None, '?').unwrap().unwrap(), ORDER), Ok(Some(true)));
 }
 
 proptest! {

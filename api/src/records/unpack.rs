@@ -44,8 +44,9 @@ impl UnpackError {
             Self::Corrupt(error) => error,
             Self::Overloaded(error) => return error.into(),
             Self::Filter(TooExpensive(offset)) => {
-                let detail =
-                    format!("partition {partition}: the filter takes too long for the record at offset {offset}");
+                let detail = format!(
+                    "partition {partition}: the filter needs too many steps or bytes for the record at offset {offset}"
+                );
                 return ApiError::new(ErrorCode::FilterTooExpensive, detail)
                     .with("partition", partition.get())
                     .with("offset", offset.get());

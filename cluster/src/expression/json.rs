@@ -6,10 +6,16 @@ use std::collections::HashMap;
 use cel::Value;
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
-/// The value, or only the `fields` of an object. `None` if the bytes are no JSON.
-pub(super) fn read(bytes: &[u8], fields: Option<&[String]>) -> Option<Value> {
+use super::cost::{Cost, ELEMENT_BYTES};
+
+/// The memory of the smallest hash table, which even an object with one field has.
+const OBJECT_BYTES: usize = 4 * ELEMENT_BYTES;
+
+/// The value, or only the `fields` of an object. `None` if the bytes are no JSON, or if their lists and
+/// objects exceed the `cost`. Those take many times the memory of their text.
+pub(super) fn read(bytes: &[u8], fields: Option<&[String]>, cost: &Cost) -> Option<Value> {
     let mut reader = serde_json::Deserializer::from_str(std::str::from_utf8(bytes).ok()?);
-    let value = fields.map_or(Wanted::All, Wanted::Fields).deserialize(&mut reader).ok()?;
+    let value = Reader { wanted: fields.map_or(Wanted::All, Wanted::Fields), cost }.deserialize(&mut reader).ok()?;
     reader.end().ok().map(|()| value)
 }
 
@@ -23,7 +29,19 @@ enum Wanted<'a> {
     Nothing,
 }
 
-impl<'de> DeserializeSeed<'de> for Wanted<'_> {
+#[derive(Clone, Copy)]
+struct Reader<'a> {
+    wanted: Wanted<'a>,
+    cost: &'a Cost,
+}
+
+impl Reader<'_> {
+    fn pay<E: Error>(self, bytes: usize) -> Result<(), E> {
+        if self.cost.add_bytes(bytes) { Ok(()) } else { Err(E::custom("too expensive")) }
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for Reader<'_> {
     type Value = Value;
 
     fn deserialize<D: Deserializer<'de>>(self, reader: D) -> Result<Value, D::Error> {
@@ -31,7 +49,7 @@ impl<'de> DeserializeSeed<'de> for Wanted<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Wanted<'_> {
+impl<'de> Visitor<'de> for Reader<'_> {
     type Value = Value;
 
     fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -60,17 +78,18 @@ impl<'de> Visitor<'de> for Wanted<'_> {
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Value, E> {
-        Ok(if self == Self::Nothing { Value::Null } else { text.into() })
+        Ok(if self.wanted == Wanted::Nothing { Value::Null } else { text.into() })
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Value, A::Error> {
-        if self == Self::Nothing {
+        if self.wanted == Wanted::Nothing {
             while list.next_element_seed(self)?.is_some() {}
             return Ok(Value::Null);
         }
 
         let mut items = Vec::new();
-        while let Some(item) = list.next_element_seed(Self::All)? {
+        while let Some(item) = list.next_element_seed(Self { wanted: Wanted::All, ..self })? {
+            self.pay(ELEMENT_BYTES)?;
             items.push(item);
         }
         Ok(items.into())
@@ -78,13 +97,16 @@ impl<'de> Visitor<'de> for Wanted<'_> {
 
     fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<Value, A::Error> {
         let mut fields = HashMap::new();
-        while let Some(wanted) = object.next_key_seed(Name(self))? {
+        while let Some(wanted) = object.next_key_seed(Name(self.wanted))? {
             match wanted {
-                Some(name) => drop(fields.insert(name, object.next_value_seed(Self::All)?)),
-                None => drop(object.next_value_seed(Self::Nothing)?),
+                Some(name) => {
+                    self.pay(if fields.is_empty() { OBJECT_BYTES } else { 2 * ELEMENT_BYTES })?;
+                    fields.insert(name, object.next_value_seed(Self { wanted: Wanted::All, ..self })?);
+                }
+                None => drop(object.next_value_seed(Self { wanted: Wanted::Nothing, ..self })?),
             }
         }
-        Ok(if self == Self::Nothing { Value::Null } else { fields.into() })
+        Ok(if self.wanted == Wanted::Nothing { Value::Null } else { fields.into() })
     }
 }
 
@@ -127,7 +149,8 @@ mod tests {
         let cases = [(r#""\ud83d""#, false), ("1e999", false), (&nested(127), false), (&nested(126), true)];
         for (other, is_json) in cases {
             let text = format!(r#"{{"a":1,"other":{other}}}"#);
-            let results = [None, Some(&["a".to_owned()][..])].map(|fields| read(text.as_bytes(), fields).is_some());
+            let results = [None, Some(&["a".to_owned()][..])]
+                .map(|fields| read(text.as_bytes(), fields, &Cost::default()).is_some());
             assert_eq!(results, [is_json; 2], "{text}");
         }
     }
@@ -141,7 +164,7 @@ mod tests {
 
         let text = format!(r#"{{"a":{{"{name}":"1"}}}}"#);
         for fields in [None, Some(&["a".to_owned()][..])] {
-            assert_eq!(read(text.as_bytes(), fields).as_ref(), Some(&expected));
+            assert_eq!(read(text.as_bytes(), fields, &Cost::default()).as_ref(), Some(&expected));
         }
     }
 }

@@ -1,16 +1,12 @@
-//! Expressions in the Common Expression Language (CEL), with a time limit for each record.
-//!
-//! The crate `cel` has no such limit. Therefore each use of a variable, each `+` and each round of a loop is rewritten
-//! to read the variable [`IN_TIME`] first, which stops existing when the time is over. Between two such reads, a value
-//! can at most double.
+//! Expressions in the Common Expression Language (CEL), with a limit on their [`cost`] for each record.
 
+mod cost;
 mod json;
 mod needed_text;
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
-use std::time::{Duration, Instant};
 
 use cel::common::ast::{CallExpr, EntryExpr, Expr, LiteralValue, operators};
 use cel::common::types::CelBool;
@@ -20,18 +16,14 @@ use cel::parser::PrattParser;
 use cel::{Context, Env, IdedExpr, Value};
 use parking_lot::Mutex;
 use regex_automata::Input;
-use regex_automata::hybrid::dfa::DFA;
+use regex_automata::hybrid::dfa::{Cache, DFA};
 use regex_automata::nfa::thompson;
 use regex_syntax::ast::{self, Ast, ClassSetItem};
-use rustix::time::{ClockId, clock_gettime};
 use tidegate_types::{Offset, PartitionIndex, Record};
 
+use self::cost::{Cost, count_operand, count_range, steps_of};
 use self::needed_text::{NeededText, is_value};
 
-/// The processor time for one record.
-const RECORD_TIME: Duration = Duration::from_millis(50);
-/// The clock for processor time needs a system call, so it starts only after this time.
-const UNMEASURED_TIME: Duration = Duration::from_millis(1);
 const SOURCE_BYTES_MAX: usize = 2_000;
 /// The depth of the syntax tree. Evaluation is recursive.
 const DEPTH_MAX: u16 = 64;
@@ -46,12 +38,10 @@ const VARIABLES: [&str; 8] = ["key", "value", "text", "headers", "partition", "o
 const TYPES: [&str; 9] = ["bool", "bytes", "double", "int", "list", "map", "null_type", "string", "uint"];
 const FUNCTIONS: [&str; 11] =
     ["bytes", "contains", "double", "dyn", "endsWith", "int", "size", "startsWith", "string", "type", "uint"];
-/// No expression can spell this name.
-const IN_TIME: &str = "#in_time";
 
 static STANDARD: LazyLock<Arc<Env>> = LazyLock::new(|| Arc::new(Env::stdlib()));
 
-/// An expression has used up its time for the record at this offset.
+/// An expression needs too many steps or bytes for the record at this offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TooExpensive(pub Offset);
 
@@ -65,11 +55,12 @@ pub struct Expression {
     uses_of_value: usize,
     /// The standard functions, and one for each pattern.
     functions: Context<'static, 'static>,
-    patterns: usize,
+    patterns: Vec<Arc<Pattern>>,
     pattern_bytes: usize,
     folded_classes: usize,
-    /// Set when the time for the current record is over, or a pattern needs too many states.
-    is_exhausted: Arc<AtomicBool>,
+    cost: Arc<Cost>,
+    /// Held during an evaluation, because the cost and the patterns belong to one record at a time.
+    evaluating: Mutex<()>,
 }
 
 impl std::fmt::Debug for Expression {
@@ -94,17 +85,21 @@ impl Expression {
                 .map(|error| format!("line {}, column {}: {}", error.pos.0, error.pos.1, error.msg))
                 .unwrap_or_default()
         })?;
-        let functions = Context::with_env(Arc::clone(&STANDARD));
+        let cost = Arc::<Cost>::default();
+        let mut functions = Context::with_env(Arc::clone(&STANDARD));
+        cost.declare(&mut functions).map_err(|error| error.to_string())?;
+
         let mut expression = Self {
             tree: IdedExpr::default(),
             needed_text: None,
             fields: Vec::new(),
             uses_of_value: 0,
             functions,
-            patterns: 0,
+            patterns: Vec::new(),
             pattern_bytes: 0,
             folded_classes: 0,
-            is_exhausted: Arc::default(),
+            cost,
+            evaluating: Mutex::new(()),
         };
         let mut tree = parsed.clone();
         expression.prepare(&mut tree, &[], 0)?;
@@ -116,19 +111,21 @@ impl Expression {
         (64 << 10) + self.pattern_bytes + self.needed_text.as_ref().map_or(0, NeededText::memory)
     }
 
-    /// Checks the names in `node`, compiles its patterns, and adds the checks of the time. `bound` are the variables of
-    /// enclosing loops.
-    fn prepare(&mut self, node: &mut IdedExpr, bound: &[&str], depth: u16) -> Result<(), String> {
+    /// Checks the names in `node`, compiles its patterns, and makes it count its cost. `bound` are the variables of
+    /// enclosing loops. Returns the steps of one evaluation, without the rounds of loops.
+    fn prepare(&mut self, node: &mut IdedExpr, bound: &[&str], depth: u16) -> Result<usize, String> {
         if depth > DEPTH_MAX {
             return Err(format!("an expression has at most {DEPTH_MAX} levels"));
         }
+
+        let mut steps = steps_of(node);
+        // The first children are only passed on or looked into. The others are read or copied as a whole.
+        let mut passed_on = 0;
         let children: Vec<&mut IdedExpr> = match &mut node.expr {
             Expr::Literal(_) => Vec::new(),
-            // The evaluator recognises the result of a loop by its plain name.
             Expr::Ident(name) if name.starts_with('@') => Vec::new(),
             Expr::Ident(name) if VARIABLES.iter().chain(&TYPES).chain(bound).any(|known| known == name) => {
                 self.uses_of_value += usize::from(name == "value");
-                check_time_before(node);
                 Vec::new()
             }
             Expr::Ident(name) => {
@@ -136,6 +133,7 @@ impl Expression {
             }
             Expr::Select(select) => {
                 self.fields.extend(is_value(&select.operand).then(|| select.field.clone()));
+                passed_on = 1;
                 vec![&mut select.operand]
             }
             Expr::List(list) => list.elements.iter_mut().collect(),
@@ -148,22 +146,29 @@ impl Expression {
             }
             Expr::Call(call) => {
                 self.prepare_function(call)?;
+                passed_on = match call.func_name.as_str() {
+                    operators::CONDITIONAL | operators::LOGICAL_AND | operators::LOGICAL_OR => usize::MAX,
+                    operators::INDEX => 1,
+                    _ => 0,
+                };
                 call.args.iter_mut().chain(call.target.as_deref_mut()).collect()
             }
             Expr::Comprehension(each) => {
-                self.prepare(&mut each.loop_step, &[bound, &[&each.iter_var]].concat(), depth + 1)?;
-                check_time_before(&mut each.loop_cond);
-                vec![&mut each.iter_range]
+                let round = self.prepare(&mut each.loop_step, &[bound, &[&each.iter_var]].concat(), depth + 1)?;
+                steps += self.prepare(&mut each.iter_range, bound, depth + 1)?;
+                count_range(&mut each.iter_range, 1 + round);
+                Vec::new()
             }
             Expr::Struct(_) | Expr::Unspecified => return Err("a filter has no message types".to_owned()),
         };
-        children.into_iter().try_for_each(|child| self.prepare(child, bound, depth + 1))?;
-        if let Expr::Call(CallExpr { func_name, args, .. }) = &mut node.expr
-            && func_name == operators::ADD
-        {
-            args.last_mut().into_iter().for_each(check_time_before);
+
+        for (place, child) in children.into_iter().enumerate() {
+            steps += self.prepare(child, bound, depth + 1)?;
+            if place >= passed_on {
+                count_operand(child);
+            }
         }
-        Ok(())
+        Ok(steps)
     }
 
     fn prepare_function(&mut self, call: &mut CallExpr) -> Result<(), String> {
@@ -176,7 +181,7 @@ impl Expression {
         let pattern = call.args.pop().map(|pattern| pattern.expr);
         call.args.extend(call.target.take().map(|target| *target));
         let (Some(Expr::Literal(LiteralValue::String(pattern))), 1, ..PATTERNS_MAX) =
-            (pattern, call.args.len(), self.patterns)
+            (pattern, call.args.len(), self.patterns.len())
         else {
             return Err(format!(
                 "matches takes a text and a literal pattern, and is used at most {PATTERNS_MAX} times"
@@ -196,21 +201,21 @@ impl Expression {
             .build(pattern.inner())
             .map_err(|_| r"a pattern is invalid or too large; a word boundary is written (?-u:\b)".to_owned())?;
         self.pattern_bytes += automaton.get_nfa().memory_usage() + PATTERN_BYTES;
-        let states = Mutex::new(automaton.create_cache());
-        let is_exhausted = Arc::clone(&self.is_exhausted);
+        let pattern =
+            Arc::new(Pattern { states: Mutex::new(automaton.create_cache()), automaton, is_full: false.into() });
+        self.patterns.push(Arc::clone(&pattern));
+
+        let cost = Arc::clone(&self.cost);
         let matches = move |text: Arc<String>| {
-            let mut states = states.lock();
             let input = Input::new(text.as_str()).earliest(true);
-            let found = automaton.try_search_fwd(&mut states, &input).or_else(|_| {
-                // Earlier records may have filled the memory.
-                states.reset(&automaton);
-                automaton.try_search_fwd(&mut states, &input)
-            });
-            is_exhausted.fetch_or(found.is_err(), Ordering::Relaxed);
+            let found = pattern.automaton.try_search_fwd(&mut pattern.states.lock(), &input);
+            if found.is_err() {
+                pattern.is_full.store(true, Ordering::Relaxed);
+                cost.exceed();
+            }
             found.is_ok_and(|found| found.is_some())
         };
-        self.patterns += 1;
-        call.func_name = format!("#matches{}", self.patterns);
+        call.func_name = format!("#matches{}", self.patterns.len());
         self.functions.add_function(&call.func_name, matches).map_err(|error| error.to_string())
     }
 
@@ -223,23 +228,47 @@ impl Expression {
             return Ok(Some(false));
         }
 
-        let is_exhausted = &*self.is_exhausted;
+        let _evaluating = self.evaluating.lock();
+        let result = self.attempt(partition, record);
+        if !self.patterns.iter().any(|pattern| pattern.is_full.load(Ordering::Relaxed)) {
+            return result;
+        }
+
+        // Earlier records may have filled the memory of a pattern, and they must not decide the result.
+        self.patterns.iter().for_each(|pattern| pattern.reset());
+        self.attempt(partition, record)
+    }
+
+    fn attempt(&self, partition: PartitionIndex, record: &Record<'_>) -> Result<Option<bool>, TooExpensive> {
+        self.cost.reset();
         let variables = Variables {
             partition,
             record,
             fields: (self.fields.len() == self.uses_of_value).then_some(&self.fields),
             values: Default::default(),
-            begun: Instant::now(),
-            measured_from: OnceLock::new(),
-            is_exhausted,
+            cost: &self.cost,
         };
         let mut scope = self.functions.new_inner_scope();
         scope.set_variable_resolver(&variables);
+
         let result = Value::resolve_val(&self.tree, &scope)
             .ok()
             .and_then(|result| result.downcast_ref::<CelBool>().map(|it| *it.inner()));
-        variables.is_in_time();
-        if is_exhausted.swap(false, Ordering::Relaxed) { Err(TooExpensive(record.offset)) } else { Ok(result) }
+        if self.cost.is_exceeded() { Err(TooExpensive(record.offset)) } else { Ok(result) }
+    }
+}
+
+struct Pattern {
+    automaton: DFA,
+    states: Mutex<Cache>,
+    /// Whether a search has needed more states than fit.
+    is_full: AtomicBool,
+}
+
+impl Pattern {
+    fn reset(&self) {
+        self.states.lock().reset(&self.automaton);
+        self.is_full.store(false, Ordering::Relaxed);
     }
 }
 
@@ -292,14 +321,6 @@ impl ast::Visitor for FoldedClasses {
     }
 }
 
-/// Replaces `node` by `#in_time ? node : null`.
-fn check_time_before(node: &mut IdedExpr) {
-    let plain = |expr| IdedExpr { id: 0, expr };
-    let args =
-        vec![plain(Expr::Ident(IN_TIME.to_owned())), std::mem::take(node), plain(Expr::Literal(LiteralValue::Null))];
-    node.expr = Expr::Call(CallExpr { func_name: operators::CONDITIONAL.to_owned(), target: None, args });
-}
-
 /// The variables for one record. Each is computed at its first use.
 struct Variables<'a> {
     partition: PartitionIndex,
@@ -307,30 +328,17 @@ struct Variables<'a> {
     /// The only fields of the value that are used, if that is known.
     fields: Option<&'a [String]>,
     values: [OnceLock<Option<Box<dyn Val>>>; VARIABLES.len()],
-    begun: Instant,
-    measured_from: OnceLock<Duration>,
-    is_exhausted: &'a AtomicBool,
+    cost: &'a Cost,
 }
 
 impl Variables<'_> {
-    /// Only the thread's processor time counts, so a busy machine does not fail a cheap expression.
-    fn is_in_time(&self) -> bool {
-        let elapsed = self.begun.elapsed();
-        if elapsed > if self.measured_from.get().is_none() { UNMEASURED_TIME } else { RECORD_TIME } {
-            let now = Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default();
-            self.is_exhausted
-                .fetch_or(now.saturating_sub(*self.measured_from.get_or_init(|| now)) > RECORD_TIME, Ordering::Relaxed);
-        }
-        !self.is_exhausted.load(Ordering::Relaxed)
-    }
-
     fn compute(&self, name: &str) -> Value {
         let record = self.record;
         match name {
             "key" => text_or_bytes(record.key),
             "value" => record
                 .value
-                .and_then(|value| json::read(value, self.fields))
+                .and_then(|value| json::read(value, self.fields, self.cost))
                 .unwrap_or_else(|| text_or_bytes(record.value)),
             "text" => String::from_utf8_lossy(record.value.unwrap_or_default()).into_owned().into(),
             "headers" => record
@@ -349,9 +357,6 @@ impl Variables<'_> {
 
 impl VariableResolver for Variables<'_> {
     fn resolve<'b>(&'b self, name: &str) -> Option<CowVal<'b, 'b>> {
-        if name == IN_TIME {
-            return self.is_in_time().then_some(CowVal::Borrowed(&CelBool::TRUE));
-        }
         let value = &self.values[VARIABLES.iter().position(|known| *known == name)?];
         Some(CowVal::Borrowed(value.get_or_init(|| self.compute(name).try_into().ok()).as_deref()?))
     }

@@ -96,6 +96,23 @@ fn each_way_of_reading_has_only_own_records() {
     assert_only_own("ticket", &Request::get(&target).send(ann.address).unwrap().text());
 }
 
+/// All records match. The second one is too expensive for the token's filter.
+#[test]
+fn a_reader_learns_of_a_record_that_its_filter_cannot_check() {
+    let node = node_with(&[], &[]);
+    node.admin.must("PUT", TOPIC, &json!({"partitions": 1})).unwrap();
+    let records = [1, 3_000, 1].map(|length| json!({"value": vec![1; length]}));
+    node.admin.must("POST", &format!("{TOPIC}/records"), &json!({"records": records})).unwrap();
+    let scope = json!({"actions": ["read"], "topics": [{"name": "t"}], "filter": "value.all(a, value.all(b, a == b))"});
+    let page = node.admin.mint(&json!({"scope": scope})).unwrap();
+
+    let fetch =
+        |offset: u64| page.call("GET", &format!("{TOPIC}/partitions/0/records?offset={offset}"), &NULL).unwrap();
+    assert_eq!(fetch(0).json()["next_offset"], 1);
+    assert_eq!((fetch(1).code().as_str(), &fetch(1).json()["offset"]), ("filter-too-expensive", &json!(1)));
+    assert_eq!(fetch(2).json()["records"][0]["offset"], 2);
+}
+
 #[test]
 fn a_socket_keeps_its_filter() {
     let (node, ann) = chat();

@@ -143,7 +143,7 @@ impl Gateway {
             (DeadReason::InvalidHeader, _) => Schedule::of(record.headers)
                 .map_or_else(|invalid| invalid.to_string(), |_| "its delay is longer than queue.hold.ms".to_owned()),
             (DeadReason::Expired, _) => "it has expired".to_owned(),
-            (DeadReason::FilterTooExpensive, _) => "the queue's filter takes too long for it".to_owned(),
+            (DeadReason::FilterTooExpensive, _) => "the queue's filter is too expensive for it".to_owned(),
             (_, Some(error)) => error.to_string(),
             (DeadReason::Rejected, None) => "a worker has rejected it".to_owned(),
             (DeadReason::Failures, None) => format!("no worker has acknowledged it in {} deliveries", letter.failures),

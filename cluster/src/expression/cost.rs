@@ -1,0 +1,153 @@
+//! What an expression may spend on one record. The cost depends only on the expression and the record, so the result is
+//! the same on each node and under any load.
+//!
+//! The crate `cel` counts nothing. So an expression is rewritten to pass values through two functions: [`OPERAND`] pays
+//! for the bytes of a value before it is read or copied, and [`RANGE`] pays for all rounds of a loop before it starts.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use cel::common::ast::{CallExpr, Expr, LiteralValue, operators};
+use cel::common::types::{CelBytes, CelInt, CelList, CelMap, CelString};
+use cel::common::value::{CowVal, Val};
+use cel::{Context, DeclarationError, ExecutionError, FunctionContext, IdedExpr};
+
+/// The nodes of the syntax tree that loops may evaluate.
+const STEPS_MAX: usize = 1_000_000;
+/// The bytes that may be built, read or copied. All that an evaluation allocates is among them.
+const BYTES_MAX: usize = 64 << 20;
+/// The memory of a list's element, or of a map's key or value, without its content.
+pub(super) const ELEMENT_BYTES: usize = 64;
+
+/// No expression can spell these names.
+const OPERAND: &str = "#operand";
+const RANGE: &str = "#range";
+
+type Function =
+    Box<dyn for<'c, 'v> Fn(&mut FunctionContext<'c, 'v>) -> Result<CowVal<'c, 'v>, ExecutionError> + Send + Sync>;
+
+/// What the current record has cost so far.
+#[derive(Debug, Default)]
+pub(super) struct Cost {
+    steps: AtomicUsize,
+    bytes: AtomicUsize,
+}
+
+impl Cost {
+    pub(super) fn reset(&self) {
+        self.steps.store(0, Ordering::Relaxed);
+        self.bytes.store(0, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_exceeded(&self) -> bool {
+        self.steps.load(Ordering::Relaxed) > STEPS_MAX || self.bytes.load(Ordering::Relaxed) > BYTES_MAX
+    }
+
+    /// Returns whether the evaluation may go on.
+    pub(super) fn add_bytes(&self, bytes: usize) -> bool {
+        add(&self.bytes, bytes);
+        !self.is_exceeded()
+    }
+
+    /// Ends the evaluation.
+    pub(super) fn exceed(&self) {
+        add(&self.steps, usize::MAX);
+    }
+
+    fn add_value<'c, 'v>(&self, value: CowVal<'c, 'v>) -> Result<CowVal<'c, 'v>, ExecutionError> {
+        // Measuring a value takes time too.
+        if self.is_exceeded() || !self.add_bytes(content_bytes(&*value)) {
+            return Err(failure());
+        }
+        Ok(value)
+    }
+
+    /// Adds the functions that rewritten expressions call.
+    pub(super) fn declare(self: &Arc<Self>, functions: &mut Context<'_, '_>) -> Result<(), DeclarationError> {
+        let cost = Arc::clone(self);
+        let operand: Function = Box::new(move |call| cost.add_value(call.args.pop().ok_or_else(failure)?));
+        functions.add_function(OPERAND, operand)?;
+
+        let cost = Arc::clone(self);
+        let range: Function = Box::new(move |call| {
+            let steps = call.args.pop().and_then(|steps| steps.downcast_ref::<CelInt>().map(|steps| *steps.inner()));
+            let range = call.args.pop().ok_or_else(failure)?;
+            let rounds = range.as_iterable().and(range.as_sizer()).map_or(0, |range| *range.size().inner());
+            add(&cost.steps, rounds.saturating_mul(steps.unwrap_or(0)).try_into().unwrap_or(usize::MAX));
+            cost.add_value(range).map(in_fixed_order)
+        });
+        functions.add_function(RANGE, range)
+    }
+}
+
+/// One thread evaluates at a time, so the sum needs no atomic update.
+fn add(counter: &AtomicUsize, more: usize) {
+    counter.store(counter.load(Ordering::Relaxed).saturating_add(more), Ordering::Relaxed);
+}
+
+fn failure() -> ExecutionError {
+    ExecutionError::function_error(OPERAND, "too expensive")
+}
+
+fn content_bytes(value: &dyn Val) -> usize {
+    let element = |value: &dyn Val| ELEMENT_BYTES + content_bytes(value);
+    if let Some(text) = value.downcast_ref::<CelString<'_>>() {
+        text.inner().len()
+    } else if let Some(bytes) = value.downcast_ref::<CelBytes<'_>>() {
+        bytes.inner().len()
+    } else if let Some(list) = value.downcast_ref::<CelList<'_>>() {
+        list.inner().iter().map(|item| element(item.as_ref())).sum()
+    } else if let Some(map) = value.downcast_ref::<CelMap<'_>>() {
+        map.inner().iter().map(|(key, item)| element(key.inner()) + element(item.as_ref())).sum()
+    } else {
+        0
+    }
+}
+
+/// A loop over a map visits its keys, in an order that differs each time. A loop can end early, so its cost would too.
+fn in_fixed_order<'c, 'v>(range: CowVal<'c, 'v>) -> CowVal<'c, 'v> {
+    let Some(map) = range.downcast_ref::<CelMap<'v>>() else { return range };
+    let mut keys = Vec::from_iter(map.inner().keys());
+    keys.sort_unstable();
+    CowVal::owned(CelList::from(Vec::from_iter(keys.into_iter().map(|key| key.inner().clone_as_boxed()))))
+}
+
+/// Makes `node` pay for its value, unless that is small or was paid for when it was built.
+pub(super) fn count_operand(node: &mut IdedExpr) {
+    let is_free = match &node.expr {
+        // The evaluator recognises the result of a loop by its plain name, and then appends to it in place.
+        Expr::Ident(name) => name.starts_with('@'),
+        Expr::Literal(_) | Expr::List(_) => true,
+        Expr::Select(select) => select.test,
+        Expr::Call(call) => !matches!(
+            call.func_name.as_str(),
+            operators::ADD | operators::INDEX | operators::CONDITIONAL | "bytes" | "dyn" | "string"
+        ),
+        _ => false,
+    };
+    if !is_free {
+        wrap(node, OPERAND, None);
+    }
+}
+
+/// Makes the `range` of a loop pay for its value, and for `steps` in each round.
+pub(super) fn count_range(range: &mut IdedExpr, steps: usize) {
+    let steps = LiteralValue::Int(i64::try_from(steps).unwrap_or(i64::MAX).into());
+    wrap(range, RANGE, Some(IdedExpr { id: 0, expr: Expr::Literal(steps) }));
+}
+
+/// The steps of a node without its children. A long text counts for more, because a round may copy it.
+pub(super) fn steps_of(node: &IdedExpr) -> usize {
+    let bytes = match &node.expr {
+        Expr::Literal(LiteralValue::String(text)) => text.inner().len(),
+        Expr::Literal(LiteralValue::Bytes(bytes)) => bytes.inner().len(),
+        Expr::Select(select) => select.field.len(),
+        _ => 0,
+    };
+    1 + bytes / ELEMENT_BYTES
+}
+
+fn wrap(node: &mut IdedExpr, function: &str, argument: Option<IdedExpr>) {
+    let args = std::iter::once(std::mem::take(node)).chain(argument).collect();
+    node.expr = Expr::Call(CallExpr { func_name: function.to_owned(), target: None, args });
+}
