@@ -30,6 +30,8 @@ tests:
       - {series: 'tidegate_replica_lag_max_seconds{job="tidegate",instance="a"}', values: "0x60"}
       - {series: 'tidegate_node_confirmed{job="tidegate",instance="a"}', values: "1x60"}
       - {series: 'tidegate_replicas_discarded_total{job="tidegate",instance="a"}', values: "0x60"}
+      - {series: 'tidegate_replicas_stalled{job="tidegate",instance="a"}', values: "0x60"}
+      - {series: 'tidegate_limit_wait_seconds{job="tidegate",instance="a",limit="file_removals"}', values: "45x60"}
     promql_expr_test:
       - {expr: "count(ALERTS)", eval_time: 20m, exp_samples: []}
       - {expr: "count(ALERTS)", eval_time: 59m, exp_samples: []}
@@ -62,6 +64,8 @@ tests:
       - {series: 'tidegate_replica_lag_max_seconds{job="tidegate",instance="a"}', values: "5x60"}
       - {series: 'tidegate_node_confirmed{job="tidegate",instance="a"}', values: "0x60"}
       - {series: 'tidegate_replicas_discarded_total{job="tidegate",instance="a"}', values: "0x30 1x30"}
+      - {series: 'tidegate_replicas_stalled{job="tidegate",instance="a"}', values: "2x60"}
+      - {series: 'tidegate_limit_wait_seconds{job="tidegate",instance="a",limit="partition_bytes"}', values: "45x60"}
       - {series: 'tidegate_tls_certificate_expiry_seconds{job="tidegate",instance="a"}', values: "864000x60"}
       - {series: 'tidegate_transaction_oldest_seconds{job="tidegate",instance="a"}', values: "0x50 0+60x10"}
       - {series: 'tidegate_queue_stalled{job="tidegate",instance="a",queue="q"}', values: "1x60"}
@@ -69,7 +73,7 @@ tests:
       - {series: 'tidegate_queue_ended_records_total{job="tidegate",instance="a",queue="q",end="lost"}', values: "0x30 1x30"}
       - {series: 'tidegate_queue_ended_records_total{job="tidegate",instance="a",queue="q",end="dead"}', values: "0x30 1x30"}
     promql_expr_test:
-      - {expr: 'count(count by (alertname) (ALERTS{alertstate="firing"}))', eval_time: 59m, exp_samples: [{labels: "{}", value: 26}]}
+      - {expr: 'count(count by (alertname) (ALERTS{alertstate="firing"}))', eval_time: 59m, exp_samples: [{labels: "{}", value: 28}]}
     alert_rule_test:
       - alertname: TidegateRequestsFail
         eval_time: 20m

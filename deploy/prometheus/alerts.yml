@@ -168,6 +168,22 @@ groups:
           summary: "{{ $labels.instance }} serves no requests"
           description: "The voters do not confirm it. Check its network, and that a majority of the voters runs."
           runbook: docs/guide/alerts.md#tidegatenodeunconfirmed
+      - alert: TidegateReplicaStalled
+        expr: tidegate_replicas_stalled > 0
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $value }} replicas of {{ $labels.instance }} are out of sync and copy nothing"
+          description: "Their leaders are online. Check the network between the nodes, and their logs."
+          runbook: docs/guide/alerts.md#tidegatereplicastalled
+      - alert: TidegateLimitExhausted
+        expr: tidegate_limit_wait_seconds{limit!="file_removals"} > 30
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "Requests on {{ $labels.instance }} wait long for the limit {{ $labels.limit }}"
+          description: "`tidegate quota usage` shows who holds it. Look for a slow disk, a slow follower, or clients that do not read."
+          runbook: docs/guide/alerts.md#tidegatelimitexhausted
       - alert: TidegateReplicaDamaged
         expr: increase(tidegate_replicas_discarded_total[1h]) > 0
         labels: {severity: ticket}

@@ -67,6 +67,7 @@ const API: Label = open("api");
 const TOPIC: Label = open("topic");
 const GROUP: Label = open("group");
 const QUEUE: Label = open("queue");
+const LIMIT: Label = open("limit");
 const DIRECTORY: Label = open("directory");
 const OUTCOME: Label =
     Label { name: "outcome", values: &["committed", "requested", "timeout", "fenced", "step_failed", "administrator"] };
@@ -102,7 +103,11 @@ pub const DEFINITIONS: &[MetricDefinition] = &[
     counter("tidegate_kafka_connections_closed_total", &[], Unit::Count, "Connections of Kafka's clients that the node has closed for an error; the log has the reason."),
     counter("tidegate_kafka_partition_errors_total", &[API, open("error")], Unit::Count, "Partitions with an error in responses to `Produce` and `Fetch`, by Kafka's name of the error."),
     histogram("tidegate_kafka_request_seconds", &[API], Unit::Seconds, "Time from a request of Kafka's protocol to its response, by request, with all waits."),
-    gauge("tidegate_in_flight_bytes", &[], Unit::Bytes, "Size of the requests and responses in progress; `limit.in.flight.bytes` is the limit."),
+    gauge("tidegate_in_flight_bytes", &[], Unit::Bytes, "Size of the requests and responses in progress, of both protocols; `tidegate_limit_used` has the parts."),
+    gauge("tidegate_limit_used", &[LIMIT], Unit::Count, "How much of the limit is in use, in the unit that its name gives; for a limit of each partition, in the fullest partition."),
+    gauge("tidegate_limit_size", &[LIMIT], Unit::Count, "The size of the limit, in the same unit."),
+    gauge("tidegate_limit_waiters", &[LIMIT], Unit::Count, "Requests and tasks that wait for the limit."),
+    gauge("tidegate_limit_wait_seconds", &[LIMIT], Unit::Seconds, "How long the oldest of them has waited; 0 without one."),
     gauge("tidegate_live_subscriptions", &[], Unit::Count, "Open subscriptions over WebSocket, server-sent events and NDJSON."),
     counter("tidegate_live_encoded_records_total", &[], Unit::Count, "Records that were encoded for subscriptions. Subscriptions at the same position share them."),
     counter("tidegate_access_refusals_total", &[Label { name: "code", values: &["unauthenticated", "forbidden", "origin-not-allowed", "quota-exceeded"] }], Unit::Count, "Requests and frames that were refused for their credential, rights, origin or quota, on a node that needs credentials."),
@@ -164,6 +169,7 @@ pub const DEFINITIONS: &[MetricDefinition] = &[
     gauge("tidegate_cluster_at_min_isr_partitions", &[], Unit::Count, "Partitions of the cluster that have lost in-sync replicas, and refuse `acks=all` if they lose one more."),
     gauge("tidegate_replica_lag_max_records", &[], Unit::Count, "The most records that a follower of a partition led by this node lacks."),
     gauge("tidegate_replica_lag_max_seconds", &[], Unit::Seconds, "The longest time for which a follower of a partition led by this node has not reached an earlier end of the log."),
+    gauge("tidegate_replicas_stalled", &[], Unit::Count, "Replicas of this node that are out of sync and have copied nothing for a minute, although their leader is online."),
     counter("tidegate_replication_sent_bytes_total", &[Label { name: "path", values: &["sendfile", "copy"] }], Unit::Bytes, "Bytes of stored batches sent to followers, by path: `sendfile` from the file to the socket in the kernel, `copy` through the node's memory (below 32 KiB, and with TLS)."),
     counter("tidegate_follower_read_bytes_total", &[], Unit::Bytes, "Bytes of stored batches that this node has read for clients from replicas that it does not lead."),
     counter("tidegate_replication_bytes_total", &[], Unit::Bytes, "Bytes of stored batches that this node has copied from leaders."),

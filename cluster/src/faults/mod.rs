@@ -49,6 +49,10 @@ pub enum FaultKind {
     DiskStalled,
     /// The disk has no space for records: no partition accepts any.
     DiskFull,
+    /// A follower is out of sync and copies nothing, although its leader is online.
+    ReplicaStalled,
+    /// Work has waited long for one of the node's limits.
+    LimitExhausted,
     /// The partition cannot be compacted. It can still be read and written.
     CompactionFailed,
     /// A fault that a newer program has reported.
@@ -73,6 +77,8 @@ impl FaultKind {
             Self::LinkCut => "link-cut",
             Self::DiskStalled => "disk-stalled",
             Self::DiskFull => "disk-full",
+            Self::ReplicaStalled => "replica-stalled",
+            Self::LimitExhausted => "limit-exhausted",
             Self::CompactionFailed => "compaction-failed",
             Self::Unknown => "unknown",
         }
@@ -117,6 +123,12 @@ impl FaultKind {
             }
             Self::DiskFull => {
                 "free space on the disk: lower retention, trim or delete topics, or grow the disk; records are taken again by themselves"
+            }
+            Self::ReplicaStalled => {
+                "check the network to the partition's leader, and the logs of both nodes; if they show no cause, restart this node"
+            }
+            Self::LimitExhausted => {
+                "`tidegate quota usage` shows who holds the limit; look for a slow disk, a slow follower, or clients that do not read"
             }
             Self::CompactionFailed => "check the files with `tidegate log verify`, then restart the node",
             Self::Unknown => "ask that node for the health, because it runs a newer release",

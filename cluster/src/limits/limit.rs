@@ -88,6 +88,11 @@ impl Limit {
         Self(Arc::new(Inner { kind, size, used: 0.into(), parent, has_waiters: false.into(), queue: Mutex::default() }))
     }
 
+    /// What it counts.
+    pub fn kind(&self) -> LimitKind {
+        self.0.kind
+    }
+
     /// The limit that this is a share of, or else this limit.
     pub fn whole(&self) -> &Self {
         self.0.parent.as_ref().map_or(self, Self::whole)

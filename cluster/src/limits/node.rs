@@ -121,6 +121,11 @@ impl NodeLimits {
         self.trusted.of(kind).whole()
     }
 
+    /// The limits that the whole node shares.
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Limit> {
+        self.trusted.limits.iter().map(Limit::whole).filter(|limit| limit.size() > 0)
+    }
+
     /// The shares of an owner at the monotonic time `now`; without an owner, those of trusted callers.
     pub(crate) fn shares(&self, owner: Option<&Principal>, now: Duration) -> Arc<Shares> {
         let Some(owner) = owner else { return Arc::clone(&self.trusted) };

@@ -234,6 +234,12 @@ impl Partition {
         &self.context.counts
     }
 
+    /// The limits that requests can wait for, or be refused by.
+    pub(crate) fn limits(&self) -> [&Limit; 6] {
+        let Self { queue, in_order_queue, markers, segments, .. } = self;
+        [&queue.requests, &queue.bytes, &in_order_queue.requests, &in_order_queue.bytes, markers, segments]
+    }
+
     /// The current offsets.
     pub(crate) fn offsets(&self) -> PartitionOffsets {
         *self.offsets.borrow()

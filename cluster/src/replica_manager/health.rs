@@ -12,6 +12,7 @@ use tidegate_types::LeaderEpoch;
 
 use super::lag::ReplicaLag;
 use super::registry::PartitionRegistry;
+use super::stalls::Progress;
 use crate::faults::{Availability, Fault, FaultKind};
 use crate::partition::RoleChange;
 
@@ -65,7 +66,9 @@ impl PartitionRegistry {
 
     pub(super) async fn watch_health(self: Arc<Self>) {
         let mut lag = ReplicaLag::default();
+        let mut progress = Progress::default();
         loop {
+            self.find_stalls(&mut progress, tokio::time::Instant::now());
             self.set_lag_metrics(&mut lag);
             tokio::time::sleep(CHECK_INTERVAL).await;
             self.check_disk().await;
@@ -108,6 +111,7 @@ impl PartitionRegistry {
 
     /// Sets the metrics of partitions and of the full disk to the values that `/v1/cluster` shows.
     pub(crate) fn set_health_metrics(&self) {
+        self.set_limit_metrics();
         metrics::gauge!("tidegate_disk_full").set(f64::from(u8::from(self.store.why_full().is_some())));
         let journal = self.journal_status();
         metrics::gauge!("tidegate_journal_accepting").set(f64::from(u8::from(journal.is_accepting)));

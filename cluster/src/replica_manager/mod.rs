@@ -11,7 +11,7 @@
 //! | [`roles`], `replication`, `session` | which node leads each partition, and the requests of followers |
 //! | `retention`, `compaction` | removing old records |
 //! | `reports`, `mending` | the ends of logs without a leader; damaged replicas |
-//! | `health`, `lag` | faults, free disk space and the lag of followers, for operators |
+//! | `health`, `lag`, `stalls` | faults, free disk space, the lag of followers and stalls, for operators |
 //! | `capacity` | the limit on the number of partitions |
 
 mod assignments;
@@ -30,6 +30,7 @@ mod reports;
 mod retention;
 pub mod roles;
 mod session;
+pub(crate) mod stalls;
 mod startup;
 
 pub(crate) use self::capacity::{PlannedPartitions, ReplicaCounts};

@@ -25,6 +25,8 @@ const FAULTS: Record<string, [title: Message, next?: Message]> = {
     'The disk of node {id} is full',
     'Grow the disk, remove other files from it, or lower the retention of a large topic. The node then goes on by itself.',
   ],
+  'replica-stalled': ['A replica is behind and copies nothing'],
+  'limit-exhausted': ['Requests wait long for a limit of node {id}'],
   'compaction-failed': ['A compaction has failed'],
 };
 

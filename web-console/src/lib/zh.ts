@@ -73,6 +73,8 @@ export const zh = {
   'A node serves no requests': '有节点不处理请求',
   'The metadata of two nodes differs': '两个节点的元数据不一致',
   'A replica has records that its leader lacks': '有副本含有 leader 缺少的记录',
+  'A replica is behind and copies nothing': '有副本落后且没有复制进展',
+  'Requests wait long for a limit of node {id}': '请求长时间等待节点 {id} 的资源限额',
   'A replica is damaged': '有副本已损坏',
   'A node reaches no controller': '有节点无法连接控制器',
   'A node does not answer': '有节点没有响应',

@@ -3,7 +3,9 @@
 use super::super::*;
 use super::cluster::{Cluster, FIRST, send_to, until};
 use super::world::{A, B};
+use crate::FaultKind;
 use crate::partition::{PartitionOffsets, RoleChange};
+use crate::replica_manager::stalls::Progress;
 
 /// Each batch begins an epoch, so the follower keeps it while it asks the leader about that epoch. Together the batches
 /// are more than the follower's memory for them.
@@ -99,5 +101,57 @@ async fn a_trim_does_not_wait_for_the_files_of_another_topic() {
     let written = cluster.write(A, "next").await;
     cluster.disks[B].set_plan(FaultPlan::default());
     assert!(results.iter().all(Result::is_ok) && written == Ok(1), "{results:?} {written:?}");
+    cluster.stop().await;
+}
+
+/// Stands for the node's own check after `seconds`. Returns whether that finds a fault of this kind.
+fn finds(broker: &Broker, progress: &mut Progress, seconds: u64, kind: FaultKind) -> bool {
+    broker.partitions().find_stalls(progress, tokio::time::Instant::now() + Duration::from_secs(seconds));
+    broker.health().faults.iter().any(|fault| fault.kind == kind)
+}
+
+/// The node's own check runs meanwhile and clears the fault, so the test repeats its check until it sees it.
+async fn until_found(broker: &Broker, progress: &mut Progress, kind: FaultKind) {
+    let found = async {
+        while !finds(broker, progress, 60, kind) {
+            tokio::task::yield_now().await;
+        }
+    };
+    until("the stall is reported", found).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_copies_nothing_is_reported() {
+    let mut cluster = Cluster::start(2, &[("min.insync.replicas", "1")]).await;
+    cluster.crash(B).await;
+    cluster.write(A, "missed").await.unwrap();
+    cluster.cut(&[(B, A)]);
+    cluster.restart(B).await;
+
+    let mut progress = Progress::default();
+    assert!(!finds(&cluster.brokers[B], &mut progress, 0, FaultKind::ReplicaStalled));
+    until_found(&cluster.brokers[B], &mut progress, FaultKind::ReplicaStalled).await;
+
+    cluster.converged().await;
+    cluster.until_in_sync(B, &[A, B]).await;
+    assert!(!finds(&cluster.brokers[B], &mut progress, 600, FaultKind::ReplicaStalled));
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_long_wait_for_a_limit_is_reported() {
+    let cluster = Cluster::start(2, &[]).await;
+    let broker = &cluster.brokers[A];
+    let limit = broker.limits().of(LimitKind::KafkaReserve);
+    let all = limit.admit(limit.size()).unwrap();
+    let mut permits = crate::Permits::default();
+    let mut waiting = Box::pin(permits.wait(limit, 1, tokio::time::Instant::now() + LONG));
+    assert!((&mut waiting).now_or_never().is_none());
+
+    let mut progress = Progress::default();
+    until_found(broker, &mut progress, FaultKind::LimitExhausted).await;
+    drop(all);
+    waiting.await.unwrap();
+    assert!(!finds(broker, &mut progress, 600, FaultKind::LimitExhausted));
     cluster.stop().await;
 }

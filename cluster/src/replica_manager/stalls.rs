@@ -1,0 +1,120 @@
+//! Finds work that stands still: replicas that are behind and copy nothing, and long waits for a limit.
+//!
+//! It looks only at results, and not at the tasks that do the work, because a task that is stuck reports nothing.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
+use tidegate_model::metadata::command::PartitionId;
+use tidegate_model::metadata::image::{MetadataImage, PartitionState};
+use tidegate_types::Offset;
+use tokio::time::Instant;
+
+use super::registry::PartitionRegistry;
+use crate::faults::FaultKind;
+use crate::limits::{Limit, LimitKind, LimitStatus};
+
+/// A replica is stalled if it is out of sync and has copied nothing for this time.
+const REPLICA_STALL: Duration = Duration::from_secs(60);
+/// A limit is exhausted if something has waited for it for this time.
+const LONG_WAIT: Duration = Duration::from_secs(30);
+/// These faults tell why a replica copies nothing, so it does not count as stalled too.
+const CAUSES: [FaultKind; 4] =
+    [FaultKind::ReplicaDiverged, FaultKind::ReplicaDamaged, FaultKind::PartitionReadOnly, FaultKind::DiskStalled];
+
+/// The replicas that should be catching up.
+#[derive(Debug, Default)]
+pub(crate) struct Progress(HashMap<PartitionId, LastEnd>);
+
+#[derive(Debug, Clone, Copy)]
+struct LastEnd {
+    end: Offset,
+    since: Instant,
+}
+
+impl PartitionRegistry {
+    /// Raises and clears the faults for stalls.
+    pub(crate) fn find_stalls(&self, progress: &mut Progress, now: Instant) {
+        self.find_stalled_replicas(progress, now);
+
+        // A removal takes as long as the disk needs, and no request waits for it.
+        let is_exhausted = |(kind, status): &(LimitKind, LimitStatus)| {
+            *kind != LimitKind::FileRemovals && status.longest_wait >= LONG_WAIT
+        };
+        let names =
+            Vec::from_iter(self.limit_statuses(now).into_iter().filter(is_exhausted).map(|(it, _)| it.as_str()));
+        let detail = || format!("work has waited for more than {} s for {}", LONG_WAIT.as_secs(), names.join(", "));
+        self.faults.set(FaultKind::LimitExhausted, (!names.is_empty()).then(detail));
+    }
+
+    fn find_stalled_replicas(&self, Progress(behind): &mut Progress, now: Instant) {
+        let image = std::sync::Arc::clone(&self.metadata.borrow().image);
+        let before = std::mem::take(behind);
+        let mut stalled = Vec::new();
+        for (topic, open) in self.topics.load().iter() {
+            for (index, partition) in open.slots.iter().filter_map(|(index, slot)| Some((*index, slot.partition()?))) {
+                let should_copy = open.topic.partition(index).is_some_and(|state| self.should_catch_up(&image, state));
+                if !should_copy || CAUSES.iter().any(|cause| self.faults.has(*cause, *topic, index)) {
+                    continue;
+                }
+
+                let end = partition.offsets().log_end;
+                let last = before.get(&(*topic, index)).copied().filter(|last| last.end == end);
+                let last = last.unwrap_or(LastEnd { end, since: now });
+                behind.insert((*topic, index), last);
+                if now - last.since >= REPLICA_STALL {
+                    stalled.push((self.faults.reporter(*topic, partition.id().clone()), (*topic, index), end));
+                }
+            }
+        }
+
+        let detail = |end| format!("it is out of sync, and has stayed at offset {end} for more than a minute");
+        let raised = stalled.iter().filter(|(reporter, _, end)| reporter.raise(FaultKind::ReplicaStalled, detail(end)));
+        if let partitions @ 1.. = raised.count() {
+            tracing::warn!(partitions, "replicas are out of sync and copy nothing; the node's health lists them");
+        }
+        let count = self.faults.retain(FaultKind::ReplicaStalled, &stalled.iter().map(|(_, id, _)| *id).collect());
+        metrics::gauge!("tidegate_replicas_stalled").set(count as f64);
+    }
+
+    /// Whether this node's replica is out of sync, and neither a throttle nor a known fault of a node keeps it so.
+    fn should_catch_up(&self, image: &MetadataImage, state: &PartitionState) -> bool {
+        let me = self.config.node_id;
+        let is_online = |node| image.online_since(node).is_some();
+        !state.in_sync.contains(&me)
+            && state.replicas.contains(&me)
+            && is_online(me)
+            && state.leader.is_some_and(is_online)
+            && state.moving.as_ref().is_none_or(|moving| image.throttle_of(moving.reassignment).is_none())
+            && self.store.why_full().is_none()
+    }
+
+    /// The status of the node's limits. For the limits of partitions, it has the largest use and all waiters.
+    fn limit_statuses(&self, now: Instant) -> BTreeMap<LimitKind, LimitStatus> {
+        let mut statuses = BTreeMap::<_, LimitStatus>::new();
+        let mut add = |limit: &Limit| {
+            let LimitStatus { used, size, waiters, longest_wait } = limit.status(now);
+            let all = statuses.entry(limit.kind()).or_default();
+            all.used = all.used.max(used);
+            all.size = size;
+            all.waiters += waiters;
+            all.longest_wait = all.longest_wait.max(longest_wait);
+        };
+
+        self.limits().all().for_each(&mut add);
+        for open in self.topics.load().values() {
+            open.slots.values().filter_map(|slot| slot.partition()).flat_map(|it| it.limits()).for_each(&mut add);
+        }
+        statuses
+    }
+
+    pub(super) fn set_limit_metrics(&self) {
+        for (kind, status) in self.limit_statuses(Instant::now()) {
+            let limit = kind.as_str();
+            metrics::gauge!("tidegate_limit_used", "limit" => limit).set(status.used as f64);
+            metrics::gauge!("tidegate_limit_size", "limit" => limit).set(status.size as f64);
+            metrics::gauge!("tidegate_limit_waiters", "limit" => limit).set(status.waiters as f64);
+            metrics::gauge!("tidegate_limit_wait_seconds", "limit" => limit).set(status.longest_wait);
+        }
+    }
+}
