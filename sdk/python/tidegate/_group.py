@@ -140,6 +140,10 @@ class Member:
         await asyncio.shield(self._closing)
 
     async def _finish(self, batch: Batch) -> None:
+        # The wait for acknowledgements does not count, because a smaller batch would not shorten it.
+        is_fast = time.monotonic() - self._delivered_at < BATCH_SECONDS
+        self._records = min(RECORDS_MAX, 4 * self._records) if is_fast else max(1, self._records // 2)
+
         # The results of a record are written before the record is committed.
         try:
             await self._producer.confirm(self._raised_before)
@@ -151,9 +155,6 @@ class Member:
         self._cursor = batch.cursor
         if batch.is_lost or batch.lacks_results:
             await self._leave(None)
-
-        is_fast = time.monotonic() - self._delivered_at < BATCH_SECONDS
-        self._records = min(RECORDS_MAX, 4 * self._records) if is_fast else max(1, self._records // 2)
 
     async def _poll(self, wait: float) -> tuple[str, PollResponse | None]:
         """Returns the cursor that was sent, and the answer; `None` if the member has to join again."""

@@ -139,6 +139,18 @@ export const overHttp: Cases = {
     equal(await stored(tg, topic), [0, 9]);
   },
 
+  async 'http: a slow acknowledgement does not shrink the batches'(fixture) {
+    const { topic, options } = await filled(fixture, 50);
+    const delayOf = (url: unknown) => (String(url).includes(`/topics/${topic}/records`) ? 1_100 : 0);
+    const tg = client(fixture, { fetch: (url, init) => new Promise((go) => setTimeout(go, delayOf(url))).then(() => fetch(url, init)) });
+    const sizes = [];
+    for await (const batch of tg.batches(topic, options)) {
+      if (sizes.push(batch.records.length) === 2) break;
+      tg.produce(topic, 'result', { partition: 0 });
+    }
+    equal(sizes, [10, 40]);
+  },
+
   async 'http: a member that vanishes with a batch has only its session'(fixture) {
     const { tg, topic } = await filled(fixture, 1);
     let isCut = false;

@@ -117,6 +117,9 @@ export class GroupMember {
   }
 
   private async finish({ batch, since, heartbeats, confirm }: Held): Promise<void> {
+    // The wait for acknowledgements does not count, because a smaller batch would not shorten it.
+    this.records = Date.now() - since < BATCH_MS ? Math.min(RECORDS_MAX, 4 * this.records) : Math.ceil(this.records / 2);
+
     // The results of a record are written before the record is committed.
     await confirm().catch((error) => {
       batch.isLost = true;
@@ -126,8 +129,6 @@ export class GroupMember {
     this.held = undefined;
     this.cursor = batch.progress.cursor;
     if (batch.isLost || batch.lacksResults) await this.leave();
-
-    this.records = Date.now() - since < BATCH_MS ? Math.min(RECORDS_MAX, 4 * this.records) : Math.ceil(this.records / 2);
   }
 
   /** Returns `undefined` if the member has to join again. */

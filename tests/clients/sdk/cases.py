@@ -187,6 +187,21 @@ class Cases(unittest.TestCase):
             time.sleep(3)
         self.assertEqual((len(before), self.tg.api.get_group(self.name)["lag_records"]), (1, 0))
 
+    def test_a_slow_acknowledgement_does_not_shrink_the_batches(self):
+        self.fill(50)
+        producer = self.tg._client._producer
+        send = producer._send
+
+        async def send_slowly(topic, records):
+            await asyncio.sleep(1.1)
+            return await send(topic, records)
+
+        producer._send = send_slowly
+        batches = self.tg.batches(self.name, group=self.name)
+        first = next(batches)
+        self.tg.produce(self.name, "result")
+        self.assertEqual((len(first), len(next(batches))), (10, 40))
+
     def test_a_follower_goes_on_at_its_cursor(self):
         self.fill(3)
         cursor = list(self.tg.follow(self.name, start="earliest", idle_timeout=0))[-1].cursor

@@ -125,11 +125,12 @@ fn typescript(folder: &Path) -> Option<Command> {
 
 /// Waits until each reader of each driver has got further records.
 fn progress(nodes: &Nodes, drivers: &[Driver]) {
-    let newest = |lines: &Lines, reader| lines.numbers(reader).into_iter().max();
-    let before = Vec::from_iter(drivers.iter().map(|it| READERS.map(|reader| newest(&it.lines, reader))));
+    // The largest number would not show the progress in a partition that is behind the others.
+    let seen = |lines: &Lines, reader| BTreeSet::from_iter(lines.numbers(reader)).len();
+    let before = Vec::from_iter(drivers.iter().map(|it| READERS.map(|reader| seen(&it.lines, reader))));
     for (driver, before) in drivers.iter().zip(before) {
         for (reader, before) in READERS.into_iter().zip(before) {
-            driver.until(nodes, &format!("{reader} more"), |lines| newest(lines, reader) > before);
+            driver.until(nodes, &format!("{reader} more"), |lines| seen(lines, reader) > before);
         }
     }
 }
