@@ -205,6 +205,9 @@ bench/backup: node ## Measure backup and restore beside an earlier build (BASELI
 bench/replicas: node ## Measure one replica against three, and forwarded requests (ROUNDS=2)
 	@exec tests/benches/scripts/replicas.sh $(BIN)/tidegate
 
+bench/overload: node ## Overload three nodes with producers, slow readers and a hanging endpoint, and restart one (ARGS="--seconds 300 --factor 5")
+	@ulimit -n hard; exec tests/benches/scripts/overload.py $(BIN)/tidegate $(ARGS)
+
 bench/rebalance: node ## Measure produces while three nodes become five, and three again (ARGS="--rounds 3 --throttle 32MiB")
 	@exec tests/benches/scripts/rebalance.py $(BIN)/tidegate $(ARGS)
 

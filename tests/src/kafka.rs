@@ -16,8 +16,9 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub struct Client<S = TcpStream> {
     pub stream: S,
-    /// The correlation ids of the last request and of the last response.
-    sent: i32,
+    /// The correlation id of the last request.
+    pub sent: i32,
+    /// The correlation id of the last response.
     received: i32,
 }
 

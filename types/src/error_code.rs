@@ -260,7 +260,8 @@ error_codes! {
     /// A WebSocket has as many unanswered requests as `ready` allows.
     TooManyInFlight = "too-many-in-flight", "Too many requests in flight", retryable: true, side_effects: None,
         advice: "Wait for an answer, then send the frame again.";
-    /// The filter of the request or of its token needs too many steps or bytes for one record; `partition` and `offset` name the record.
+    /// The filter of the request or of its token needs too many steps or bytes for one record; `partition` and `offset`
+    /// name the record.
     FilterTooExpensive = "filter-too-expensive", "Filter too expensive", retryable: false, side_effects: None,
         advice: "Simplify the expression, or continue after `offset`.";
     /// A record breaks a rule of the topic; `errors` lists the broken rules. Nothing was written.

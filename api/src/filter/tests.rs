@@ -102,7 +102,7 @@ fn the_cost_is_limited() {
     let filter = expression("value.all(a, value.all(b, a + b >= 0)) || true").compile_with(None, '?').unwrap().unwrap();
     assert_eq!(result(&filter, &format!("{:?}", [1; 3_000])), Err(TooExpensive(Offset::new(5).unwrap())));
     assert_eq!(result(&filter, "[1]"), Ok(Some(true)));
-    let sums = expression(&format!("size(value{}) > 0", "+[1]".repeat(50))).compile_with(None, '?').unwrap().unwrap();
+    let sums = expression(&format!("size(value{}) > 0", "+[1]".repeat(10))).compile_with(None, '?').unwrap().unwrap();
     assert_eq!(result(&sums, &format!("{:?}", vec![1; 1_000_000])), Err(TooExpensive(Offset::new(5).unwrap())));
 }
 
@@ -130,8 +130,18 @@ fn the_limits_are_exact() {
 /// Otherwise a loop that ends early would cost more in one evaluation than in the next.
 #[test]
 fn a_loop_visits_the_keys_of_a_map_in_their_order() {
-    let source = "value.map(name, name) == ['city', 'id', 'items', 'rate', 'total']";
-    assert_eq!(result(&expression(source).compile_with(None, '?').unwrap().unwrap(), ORDER), Ok(Some(true)));
+    for keys in ["value.map(name, name)", "[] + value"] {
+        let source = format!("{keys} == ['city', 'id', 'items', 'rate', 'total']");
+        assert_eq!(result(&expression(&source).compile_with(None, '?').unwrap().unwrap(), ORDER), Ok(Some(true)));
+    }
+}
+
+#[test]
+fn an_index_is_an_integer() {
+    for (index, expected) in [("1", Some(true)), ("1u", Some(true)), ("1.0", Some(true)), ("0.5", None)] {
+        let filter = expression(&format!("value[{index}] == 8")).compile_with(None, '?').unwrap().unwrap();
+        assert_eq!(result(&filter, "[7, 8]"), Ok(expected), "{index}");
+    }
 }
 
 proptest! {

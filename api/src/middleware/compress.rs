@@ -46,7 +46,7 @@ pub(super) async fn response(mut response: Response, coding: Option<ContentCodin
             parts.headers.insert(CONTENT_ENCODING, coding.header_value());
             weaken_etag(&mut parts.headers);
             drop(plain);
-            let body = counted_body::replacement(&mut parts.extensions, compressed);
+            let body = counted_body::replacement(&parts.extensions, compressed);
             Response::from_parts(parts, body)
         }
         Some(_) | None => Response::from_parts(parts, Body::from(plain)),

@@ -428,7 +428,7 @@ async fn with_ignored_fields(mut response: Response) -> Response {
         json.splice(end..end, format!("{comma}\"ignored_fields\":{list}").into_bytes());
     }
     let mut response = Response::from_parts(parts, Body::empty());
-    let body = counted_body::replacement(response.extensions_mut(), json);
+    let body = counted_body::replacement(response.extensions(), json);
     replace_body(&mut response, body);
     response
 }

@@ -84,8 +84,10 @@ impl Guard {
     pub(super) async fn addresses(&self) -> Result<Vec<SocketAddr>, Box<dyn Error + Send + Sync>> {
         let mut own = Vec::new();
         for host in &self.listeners {
+            // A name without an address is no listener, but one without a response may be.
             let found = timeout(LOOKUP_TIMEOUT, lookup_host(host, &self.lookups)).await;
-            own.extend(found.into_iter().flatten().flatten().map(|address| destination(address.ip())));
+            let found = found.map_err(|_| "the addresses of the cluster's own nodes were not resolved in time")?;
+            own.extend(found.into_iter().flatten().map(|address| destination(address.ip())));
         }
 
         let mut refusal = Denied::Never;

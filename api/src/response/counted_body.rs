@@ -66,9 +66,9 @@ pub(crate) async fn count(response: &mut Response, caller: &Gateway, is_refusabl
 }
 
 /// A new body for the response with these extensions. It keeps the permit of the old one.
-pub(crate) fn replacement(extensions: &mut Extensions, bytes: Vec<u8>) -> Body {
-    match extensions.remove::<BodyPermit>() {
-        Some(BodyPermit(permit)) => Body::from(counted(bytes, permit)),
+pub(crate) fn replacement(extensions: &Extensions, bytes: Vec<u8>) -> Body {
+    match extensions.get::<BodyPermit>() {
+        Some(BodyPermit(permit)) => Body::from(counted(bytes, Arc::clone(permit))),
         None => Body::from(bytes),
     }
 }
@@ -91,8 +91,8 @@ mod tests {
         assert_eq!((bytes.as_ref(), admission.used()), (&b"plain"[..], 60));
         drop(bytes);
         assert_eq!(admission.used(), 0);
-        let (mut parts, plain) = response(HeaderMap::new(), b"plain".to_vec(), permit()).into_parts();
-        let coded = replacement(&mut parts.extensions, b"coded".to_vec());
+        let (parts, plain) = response(HeaderMap::new(), b"plain".to_vec(), permit()).into_parts();
+        let coded = replacement(&parts.extensions, b"coded".to_vec());
         drop((plain, parts));
         assert_eq!(admission.used(), 60);
         drop(coded);

@@ -39,7 +39,7 @@ use crate::controller::ControllerHandle;
 use crate::coordinator::Coordinators;
 use crate::forward::{AppendQueues, Leaders, Logs};
 use crate::idempotence::ProducerIds;
-use crate::limits::{Limit, LimitKind, NodeLimits};
+use crate::limits::NodeLimits;
 use crate::markers::MarkerSender;
 use crate::peer::Transport;
 use crate::peer::body::PeerBody;
@@ -238,11 +238,6 @@ impl Broker {
     /// The configuration of the node.
     pub fn config(&self) -> &BrokerConfig {
         &self.inner.config
-    }
-
-    /// The limit on the bodies of requests, and on the appends that they have queued.
-    pub(crate) fn request_memory(&self) -> &Limit {
-        self.limits().of(LimitKind::Requests)
     }
 
     /// What reads need from the node.

@@ -1,14 +1,15 @@
 //! What an expression may spend on one record. The cost depends only on the expression and the record, so the result is
 //! the same on each node and under any load.
 //!
-//! The crate `cel` counts nothing. So an expression is rewritten to pass values through two functions: [`OPERAND`] pays
-//! for the bytes of a value before it is read or copied, and [`RANGE`] pays for all rounds of a loop before it starts.
+//! The crate `cel` counts nothing. So an expression is rewritten to pass values through functions: [`OPERAND`] and
+//! [`INDEX`] pay for the bytes of a value before it is read or copied, and [`RANGE`] pays for all rounds of a loop
+//! before it starts.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use cel::common::ast::{CallExpr, Expr, LiteralValue, operators};
-use cel::common::types::{CelBytes, CelInt, CelList, CelMap, CelString};
+use cel::common::types::{CelBytes, CelDouble, CelInt, CelList, CelMap, CelString};
 use cel::common::value::{CowVal, Val};
 use cel::{Context, DeclarationError, ExecutionError, FunctionContext, IdedExpr};
 
@@ -21,6 +22,7 @@ pub(super) const ELEMENT_BYTES: usize = 64;
 
 /// No expression can spell these names.
 const OPERAND: &str = "#operand";
+const INDEX: &str = "#index";
 const RANGE: &str = "#range";
 
 type Function =
@@ -67,6 +69,15 @@ impl Cost {
         let cost = Arc::clone(self);
         let operand: Function = Box::new(move |call| cost.add_value(call.args.pop().ok_or_else(failure)?));
         functions.add_function(OPERAND, operand)?;
+
+        // `cel` 0.15 copies the whole list into its error for an index that is no integer.
+        let cost = Arc::clone(self);
+        let index: Function = Box::new(move |call| {
+            let is_integer = |number: &CelDouble| number.inner().fract() == 0.0 && number.inner().abs() < 1e18;
+            let index = call.args.pop().filter(|index| index.downcast_ref::<CelDouble>().is_none_or(is_integer));
+            cost.add_value(index.ok_or_else(failure)?)
+        });
+        functions.add_function(INDEX, index)?;
 
         let cost = Arc::clone(self);
         let range: Function = Box::new(move |call| {
@@ -127,6 +138,20 @@ pub(super) fn count_operand(node: &mut IdedExpr) {
     };
     if !is_free {
         wrap(node, OPERAND, None);
+    }
+}
+
+/// Makes the index of `list[index]` pay for its value.
+pub(super) fn count_index(index: &mut IdedExpr) {
+    if !matches!(index.expr, Expr::Literal(LiteralValue::Int(_) | LiteralValue::String(_))) {
+        wrap(index, INDEX, None);
+    }
+}
+
+/// Makes the right side of a sum pay for its value. Adding a map to a list appends its keys, as a loop visits them.
+pub(super) fn count_addend(addend: &mut IdedExpr) {
+    if !matches!(addend.expr, Expr::Literal(_) | Expr::List(_)) {
+        count_range(addend, 0);
     }
 }
 

@@ -21,7 +21,7 @@ use regex_automata::nfa::thompson;
 use regex_syntax::ast::{self, Ast, ClassSetItem};
 use tidegate_types::{Offset, PartitionIndex, Record};
 
-use self::cost::{Cost, count_operand, count_range, steps_of};
+use self::cost::{Cost, count_addend, count_index, count_operand, count_range, steps_of};
 use self::needed_text::{NeededText, is_value};
 
 const SOURCE_BYTES_MAX: usize = 2_000;
@@ -121,6 +121,7 @@ impl Expression {
         let mut steps = steps_of(node);
         // The first children are only passed on or looked into. The others are read or copied as a whole.
         let mut passed_on = 0;
+        let mut count_second: fn(&mut IdedExpr) = count_operand;
         let children: Vec<&mut IdedExpr> = match &mut node.expr {
             Expr::Literal(_) => Vec::new(),
             Expr::Ident(name) if name.starts_with('@') => Vec::new(),
@@ -151,6 +152,11 @@ impl Expression {
                     operators::INDEX => 1,
                     _ => 0,
                 };
+                match call.func_name.as_str() {
+                    operators::INDEX => count_second = count_index,
+                    operators::ADD => count_second = count_addend,
+                    _ => {}
+                }
                 call.args.iter_mut().chain(call.target.as_deref_mut()).collect()
             }
             Expr::Comprehension(each) => {
@@ -164,8 +170,10 @@ impl Expression {
 
         for (place, child) in children.into_iter().enumerate() {
             steps += self.prepare(child, bound, depth + 1)?;
-            if place >= passed_on {
-                count_operand(child);
+            match place {
+                _ if place < passed_on => {}
+                1 => count_second(child),
+                _ => count_operand(child),
             }
         }
         Ok(steps)

@@ -38,7 +38,7 @@ pub(super) struct OwnPartitions {
 }
 
 impl OwnPartitions {
-    pub(super) fn request_memory(&self) -> &Limit {
+    fn request_memory(&self) -> &Limit {
         self.registry.limits().of(LimitKind::Requests)
     }
 

@@ -166,18 +166,18 @@ impl Slot {
 }
 
 impl Forward {
-    /// Reserves room for an append of `bytes`.
+    /// Reserves room for an append of `bytes`, which also counts in the `caller`'s memory.
     ///
     /// # Errors
     /// [`Error::Overloaded`]; [`Error::LeaderUnavailable`] if too many appends wait for partitions without a leader.
-    pub(crate) fn reserve(self, bytes: usize) -> Result<Slot, Error> {
+    pub(crate) fn reserve(self, bytes: usize, caller: &Limit) -> Result<Slot, Error> {
         let queues = &self.queues;
         let leader = queues.leaders.of(&self.of).ok().map(|leader| leader.node);
         let share = queues
             .admit_for(leader, bytes)
             .map_err(|error| if leader.is_some() { error } else { Error::LeaderUnavailable })?;
 
-        let mut admitted = vec![queues.leaders.own.request_memory().admit(bytes)?];
+        let mut admitted = vec![caller.admit(bytes)?];
         admitted.extend(share.into_iter().chain(queues.all.admit(bytes)?));
         Ok(Slot::Queued(self, admitted))
     }

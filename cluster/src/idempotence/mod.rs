@@ -165,8 +165,10 @@ mod tests {
         let producers = ProducerState::new(LogConfig::from(&TopicConfig::default()).keys, Moment::default());
         let mut state = producers.plan();
         written.iter().for_each(|(stamp, at)| state.write(*stamp, 2, offset(*at)));
-        let lookup =
-            Append::lookup(stamps.iter().map(|stamp| (*stamp, 2)).collect(), AppendReply::new(Acks::All, Vec::new()).0);
+        let lookup = Append::lookup(
+            stamps.iter().map(|stamp| (*stamp, 2)).collect(),
+            AppendReply::new(Acks::All, crate::Permits::default()).0,
+        );
         let decision = decide(&Append { was_held, ..lookup }, &state, epochs);
         assert_eq!(format!("{decision:?}"), format!("{expected:?}"), "{written:?} {stamps:?} {was_held}");
     }

@@ -255,14 +255,14 @@ impl Partition {
         self.offsets.clone()
     }
 
-    /// Reserves room for an append of `bytes`, in this partition and in the `node`'s limit.
+    /// Reserves room for an append of `bytes`, in this partition and in the `caller`'s memory.
     ///
     /// # Errors
     /// [`Error::Overloaded`], or [`Error::LeaderUnavailable`] if the partition is closed.
-    pub(crate) fn reserve(&self, bytes: usize, node: &Limit) -> Result<AppendSlot, Error> {
+    pub(crate) fn reserve(&self, bytes: usize, caller: &Limit) -> Result<AppendSlot, Error> {
         // The node counts the records until they are written: the client may disconnect before.
         let admitted = vec![
-            node.admit(bytes)?,
+            caller.admit(bytes)?,
             self.queue.bytes.admit(bytes)?,
             self.queue.requests.admit(1)?,
             self.context.appends.admit(1)?,

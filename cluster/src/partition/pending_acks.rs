@@ -53,7 +53,7 @@ mod tests {
     }
 
     fn push(pending: &mut PendingAcks, base: u64, last: u64) -> oneshot::Receiver<AppendResult> {
-        let (reply, result) = AppendReply::new(Acks::All, Vec::new());
+        let (reply, result) = AppendReply::new(Acks::All, crate::Permits::default());
         let receipt = AppendReceipt {
             base_offset: offset(base),
             last_offset: offset(last),

@@ -27,10 +27,11 @@ impl PartitionRegistry {
         let mut deleted = self.deleted.lock().await;
         let before = self.topics.load_full();
         let image = &published.image;
+        let mut gone = Vec::new();
         for OpenTopic { topic, slots, .. } in before.values().map(Arc::as_ref) {
             if image.topics.get(&topic.name).is_none_or(|now| now.id != topic.id) {
                 self.context.counts.forget(&topic.name);
-                deleted.push(TopicSlots { topic: Arc::clone(topic), slots: slots.clone() });
+                gone.push(TopicSlots { topic: Arc::clone(topic), slots: slots.clone() });
             }
         }
 
@@ -46,6 +47,7 @@ impl PartitionRegistry {
             };
             after.insert(topic.id, open);
         }
+        deleted.extend(gone);
         self.publish(after);
         self.assigned.send_replace(published.version);
     }
@@ -57,7 +59,10 @@ impl PartitionRegistry {
         let mut topics = OpenTopics::clone(&self.topics.load());
         for new in opened {
             let Some(open) = topics.get_mut(&new.topic.id) else {
-                deleted.push(new);
+                match deleted.iter_mut().find(|known| known.topic.id == new.topic.id) {
+                    Some(known) => known.slots.extend(new.slots),
+                    None => deleted.push(new),
+                }
                 continue;
             };
             self.update(&new.slots, &new.topic, &open.topic).await;

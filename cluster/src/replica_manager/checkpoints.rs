@@ -46,11 +46,16 @@ impl PartitionRegistry {
         current
     }
 
+    /// Waits for the checkpoint that is being written. Later ones have no entry for a partition that has left the map,
+    /// so a new log of the same name cannot find the offsets of the old one.
+    pub(super) async fn until_checkpoint_is_written(&self) {
+        drop(self.writing_checkpoint.lock().await);
+    }
+
     /// Writes the files whose content has changed since `saved`. Returns what they hold now, or nothing if a write
     /// failed.
     async fn write_checkpoint(&self, saved: SavedOffsets) -> SavedOffsets {
-        // No topic may be deleted meanwhile: a new topic of the same name would find the old topic's offsets.
-        let _changing = self.changing.lock().await;
+        let _writing = self.writing_checkpoint.lock().await;
         let current = self.current_offsets();
         let store = Arc::clone(&self.store);
         let write = move || {

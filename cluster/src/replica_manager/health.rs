@@ -12,7 +12,6 @@ use tidegate_types::LeaderEpoch;
 
 use super::lag::ReplicaLag;
 use super::registry::PartitionRegistry;
-use super::stalls::Progress;
 use crate::faults::{Availability, Fault, FaultKind};
 use crate::partition::RoleChange;
 
@@ -66,9 +65,7 @@ impl PartitionRegistry {
 
     pub(super) async fn watch_health(self: Arc<Self>) {
         let mut lag = ReplicaLag::default();
-        let mut progress = Progress::default();
         loop {
-            self.find_stalls(&mut progress, tokio::time::Instant::now());
             self.set_lag_metrics(&mut lag);
             tokio::time::sleep(CHECK_INTERVAL).await;
             self.check_disk().await;

@@ -72,6 +72,7 @@ impl PartitionRegistry {
                 continue;
             }
 
+            self.until_checkpoint_is_written().await;
             let store = Arc::clone(&self.store);
             let (_, index) = id;
             let name = TopicPartition { topic: topic.name.clone(), partition: index };

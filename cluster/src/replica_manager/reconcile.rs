@@ -22,7 +22,7 @@ use crate::faults::FaultKind;
 use crate::partition::{Assignment, Partition, RoleChange};
 use crate::stored::blocking;
 
-/// The logs that a running node creates or closes at a time. They wait for syncs, and need little processor time.
+/// The logs that a running node creates or closes at a time. They wait for syncs, and need little CPU time.
 const AT_ONCE_MAX: usize = 32;
 /// So many new logs of a topic are worth syncs of the whole file system.
 const CREATED_TOGETHER_MIN: usize = 256;
@@ -69,15 +69,24 @@ impl PartitionRegistry {
         }
 
         changed.sort_by(|a, b| a.topic.name.cmp(&b.topic.name));
+        let is_starting = self.is_starting();
         let mut opened = Vec::new();
         for open in changed {
             self.remove_moved(&open).await;
             opened.push(TopicSlots { slots: self.open_missing(&open).await, topic: Arc::clone(&open.topic) });
+            // These replicas may be elected while the next topic is opened. A start saves the copies of the map.
+            if !is_starting {
+                self.insert(std::mem::take(&mut opened)).await;
+            }
         }
         if !opened.is_empty() {
             self.insert(opened).await;
         }
         self.version.send_replace(version);
+    }
+
+    fn is_starting(&self) -> bool {
+        self.unopened.load(Ordering::Relaxed) > 0
     }
 
     /// A moved replica stays in the map during its hand-over, because its followers still call it.
@@ -103,7 +112,7 @@ impl PartitionRegistry {
         let missing = (0..topic.partition_count()).map(PartitionIndex::new).filter(|index| self.lacks(open, *index));
         let new = Vec::from_iter(missing.filter_map(|index| Some((index, self.assignment(topic, index)?))));
 
-        let is_starting = self.unopened.load(Ordering::Relaxed) > 0;
+        let is_starting = self.is_starting();
         let mut created = self.create_together(topic, &new).await;
         let mut opening = stream::iter(new)
             .map(|(index, assignment)| {
@@ -300,6 +309,8 @@ impl PartitionRegistry {
 
     /// Takes the files of closed partitions out of use, and removes their entries in the checkpoints.
     pub(super) async fn retire_logs(&self, ids: Vec<TopicPartition>) -> Vec<RetiredLog> {
+        self.until_checkpoint_is_written().await;
+
         // A new topic of the same name must not find the old recovery points and log starts. No entry is added once the
         // log is closed.
         if let Err(error) = self.forget(ids.clone(), false).await {

@@ -106,8 +106,10 @@ pub(crate) struct PartitionRegistry {
     pub(super) context: PartitionContext,
     pub(super) faults: Arc<Faults>,
     pub(super) topics: ArcSwap<OpenTopics>,
-    /// Held while logs are opened or closed, or while their offsets are saved. It is taken before `deleted`.
+    /// Held while logs are opened or closed. It is taken before `deleted`.
     pub(super) changing: Mutex<()>,
+    /// Held from reading the offsets for a checkpoint until they are saved.
+    pub(super) writing_checkpoint: Mutex<()>,
     /// The deleted topics whose logs are still open. Held while `topics` is replaced, and never during I/O.
     pub(super) deleted: Mutex<Vec<TopicSlots>>,
     /// Held while the files of moved replicas are removed.
@@ -187,6 +189,7 @@ impl PartitionRegistry {
             faults: Faults::new(clock),
             topics: ArcSwap::default(),
             changing: Mutex::new(()),
+            writing_checkpoint: Mutex::new(()),
             deleted: Mutex::default(),
             removing: Arc::default(),
             deletions: Deletions::default(),

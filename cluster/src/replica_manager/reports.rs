@@ -1,5 +1,6 @@
 //! What this node tells the controller about its logs of partitions without a leader.
 
+use futures_util::{StreamExt as _, stream};
 use tidegate_model::metadata::command::LogReport;
 use tidegate_model::metadata::evidence::LogTip;
 use tidegate_model::metadata::image::MetadataImage;
@@ -10,17 +11,20 @@ use crate::partition::RoleChange;
 
 /// The most reports in one command.
 const REPORTS_MAX: usize = 2_000;
+const VERIFIED_AT_ONCE: usize = 16;
 
 impl PartitionRegistry {
     /// As [`PartitionRegistry::missing_reports`], after a look at the last batch of each log. The list of epochs has no
     /// checksum.
     pub(crate) async fn verified_reports(&self, image: &MetadataImage) -> Vec<LogReport> {
-        for LogReport { partition: (topic, index), tip, .. } in self.missing_reports(image) {
-            if let Some(partition) = self.replica(topic, index).filter(|_| tip.is_some_and(|tip| tip.end > 0)) {
+        let with_records = self.missing_reports(image).into_iter().filter(|it| it.tip.is_some_and(|tip| tip.end > 0));
+        let logs = Vec::from_iter(with_records.filter_map(|it| self.replica(it.partition.0, it.partition.1)));
+        stream::iter(logs)
+            .for_each_concurrent(VERIFIED_AT_ONCE, |partition| async move {
                 // Damage raises a fault.
                 let _ = partition.verify(partition.offsets().log_end.saturating_sub(1), 1).await;
-            }
-        }
+            })
+            .await;
         self.missing_reports(image)
     }
 

@@ -8,6 +8,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use tidegate_model::metadata::image::Topic;
 use tidegate_storage::{RetentionHold, RetentionPolicy};
+use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
 use super::registry::{AskHolds, Holders, Holds, PartitionRegistry};
@@ -57,25 +58,39 @@ impl PartitionRegistry {
             tokio::task::yield_now().await;
         }
 
-        let ask = async |(topic, partitions): (Arc<Topic>, Vec<Arc<Partition>>)| {
-            let holds = match self.holders.get() {
-                Some(Holders(ask)) => ask(Arc::clone(&topic)).await,
-                None => Holds::new(),
-            };
-            (topic, partitions, holds)
-        };
-        let mut asked = FuturesUnordered::from_iter(expired.into_values().map(ask));
-        while let Some((topic, partitions, holds)) = asked.next().await {
-            for partition in partitions {
-                let from = holds.get(&partition.id().partition);
-                let hold = from.map(|from| RetentionHold { from: *from, ms: topic.config.queue_hold_ms });
-                let trims = self.limits().of(LimitKind::Trims);
-                if self.has_expired(&topic, &partition, hold)
-                    && let Ok(turn) = partition.trim_turn(trims, Instant::now() + TRIM_WAIT).await
-                {
-                    partition.expire(hold, turn).await;
+        // The requests must be polled during a trim too, because they share connections with other requests.
+        let (sender, mut asked) = mpsc::channel(expired.len().max(1));
+        let asking = FuturesUnordered::new();
+        for (topic, partitions) in expired.into_values() {
+            let sender = sender.clone();
+            asking.push(async move {
+                let holds = match self.holders.get() {
+                    Some(Holders(ask)) => ask(Arc::clone(&topic)).await,
+                    None => Holds::new(),
+                };
+                let _ = sender.send((topic, partitions, holds)).await;
+            });
+        }
+        drop(sender);
+
+        let trimming = async {
+            while let Some((topic, partitions, holds)) = asked.recv().await {
+                for partition in partitions {
+                    self.expire(&topic, &partition, &holds).await;
                 }
             }
+        };
+        tokio::join!(asking.collect::<()>(), trimming);
+    }
+
+    async fn expire(&self, topic: &Topic, partition: &Arc<Partition>, holds: &Holds) {
+        let from = holds.get(&partition.id().partition);
+        let hold = from.map(|from| RetentionHold { from: *from, ms: topic.config.queue_hold_ms });
+        let trims = self.limits().of(LimitKind::Trims);
+        if self.has_expired(topic, partition, hold)
+            && let Ok(turn) = partition.trim_turn(trims, Instant::now() + TRIM_WAIT).await
+        {
+            partition.expire(hold, turn).await;
         }
     }
 

@@ -170,8 +170,12 @@ impl FetchSession {
     /// Takes the next call for a response that has `bytes` of batches so far.
     pub(super) fn take(&self, bytes: ByTraffic<usize>) -> Option<Ready> {
         let mut calls = self.calls.lock();
+        // Only the last result may be oversized, because two could exceed the size of a message.
+        let has_room = bytes.iter().sum::<usize>() < Traffic::ALL.map(Traffic::response_bytes_max).iter().sum();
         let fits = |traffic: &Traffic| {
-            bytes[*traffic as usize] < traffic.response_bytes_max() && calls.unread[*traffic as usize].can_send()
+            has_room
+                && bytes[*traffic as usize] < traffic.response_bytes_max()
+                && calls.unread[*traffic as usize].can_send()
         };
         // The first batches are for a replica that catches up, because the others can fill each response.
         let order = match bytes {
@@ -222,6 +226,7 @@ mod tests {
 
             let mut bytes = ByTraffic::default();
             assert_eq!(session.take(bytes).unwrap().response, response);
+            assert!(session.take([0, 32 * MIB]).is_none(), "nothing follows an oversized result");
             while let Some(Ready { traffic, .. }) = session.take(bytes) {
                 bytes[traffic as usize] += MIB;
                 session.note_sent(traffic, MIB);

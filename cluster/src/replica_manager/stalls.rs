@@ -3,6 +3,7 @@
 //! It looks only at results, and not at the tasks that do the work, because a task that is stuck reports nothing.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tidegate_model::metadata::command::PartitionId;
@@ -14,6 +15,7 @@ use super::registry::PartitionRegistry;
 use crate::faults::FaultKind;
 use crate::limits::{Limit, LimitKind, LimitStatus};
 
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A replica is stalled if it is out of sync and has copied nothing for this time.
 const REPLICA_STALL: Duration = Duration::from_secs(60);
 /// A limit is exhausted if something has waited for it for this time.
@@ -33,6 +35,15 @@ struct LastEnd {
 }
 
 impl PartitionRegistry {
+    /// This is a task of its own, because the other checks of the node's health wait for the disk.
+    pub(super) async fn watch_for_stalls(self: Arc<Self>) {
+        let mut progress = Progress::default();
+        loop {
+            self.find_stalls(&mut progress, Instant::now());
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+    }
+
     /// Raises and clears the faults for stalls.
     pub(crate) fn find_stalls(&self, progress: &mut Progress, now: Instant) {
         self.find_stalled_replicas(progress, now);
@@ -48,7 +59,7 @@ impl PartitionRegistry {
     }
 
     fn find_stalled_replicas(&self, Progress(behind): &mut Progress, now: Instant) {
-        let image = std::sync::Arc::clone(&self.metadata.borrow().image);
+        let image = Arc::clone(&self.metadata.borrow().image);
         let before = std::mem::take(behind);
         let mut stalled = Vec::new();
         for (topic, open) in self.topics.load().iter() {

@@ -47,6 +47,7 @@ impl PartitionRegistry {
         self.spawn(Self::maintain_journal);
         self.spawn(Self::run_retention);
         self.spawn(Self::watch_health);
+        self.spawn(Self::watch_for_stalls);
         self.spawn(Self::retry_failed);
         self.spawn(Self::run_scans);
         Ok(())

@@ -675,7 +675,9 @@ class LimitsResponse(TypedDict):
     partitions: int
     partitions_per_topic: int
     produce_timeout_ms: int
+    push_connections: int
     records_per_request: int
+    response_files: int
     topic_name_bytes: int
 
 

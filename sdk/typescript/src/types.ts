@@ -445,7 +445,7 @@ export type FailedLoginsList = {
 export type FaultDetail = {
   /** How to repair the fault. */
   advice: string;
-  /** The kind of fault: `node-unconfirmed`, `metadata-differs`, `no-controller`, `node-silent`, `partition-offline`, `no-leader`, `partition-read-only`, `not-enough-replicas`, `replica-diverged`, `replica-damaged`, `link-cut`, `disk-stalled`, `disk-full` or `compaction-failed`. Later versions may add kinds. */
+  /** The kind of fault: `node-unconfirmed`, `metadata-differs`, `no-controller`, `node-silent`, `partition-offline`, `no-leader`, `partition-read-only`, `not-enough-replicas`, `replica-diverged`, `replica-damaged`, `link-cut`, `disk-stalled`, `disk-full`, `replica-stalled`, `limit-exhausted` or `compaction-failed`. Later versions may add kinds. */
   code: string;
   /** The cause, with the path of the file. */
   detail: string;
@@ -874,7 +874,7 @@ export type LimitsResponse = {
   header_bytes_per_record: number;
   /** Maximum number of headers of a record. */
   headers_per_record: number;
-  /** Maximum size of all requests in progress on the node, in bytes. */
+  /** Maximum size of all requests in progress on the node, and again of all responses, in bytes. */
   in_flight_bytes: number;
   /** Maximum depth of a JSON value. */
   json_depth: number;
@@ -894,8 +894,12 @@ export type LimitsResponse = {
   partitions_per_topic: number;
   /** Maximum `timeout_ms` of a produce, in ms. */
   produce_timeout_ms: number;
+  /** Maximum number of connections to the endpoints of queues. */
+  push_connections: number;
   /** Maximum number of records in a request. */
   records_per_request: number;
+  /** Maximum number of older segments that responses keep open. */
+  response_files: number;
   /** Maximum length of a topic's name in characters. */
   topic_name_bytes: number;
 };
@@ -2469,7 +2473,7 @@ export type UpgradePlan = {
 export type UsageItem = {
   /** What it may hold now. The limit falls when others take from the pool, so it can be below `used`. */
   limit: number;
-  /** The pool; its name ends with its unit. Of the cluster: `producer_names`, `token_bytes`. Of the coordinator or node on which the user is nearest to its limit: `group_bytes`, `replicas`. Of the node that answers: `request_bytes`, `subscription_bytes`, `filter_bytes`, `message_bytes`, `key_index_bytes`, `key_list_bytes`. Later versions may add pools. */
+  /** The pool; its name ends with its unit. Of the cluster: `producer_names`, `token_bytes`. Of the coordinator or node on which the user is nearest to its limit: `group_bytes`, `replicas`. Of the node that answers: the limits that the metric `tidegate_limit_used` lists, such as `request_bytes`, `response_bytes` and `push_connections`. Later versions may add pools. */
   pool: string;
   /** The user. `User:ANONYMOUS` has what was stored without an owner. */
   principal: string;

@@ -118,10 +118,10 @@ async fn trims_are_permanent() {
     let problem = trim(&node, RECORDS + 1).json();
     assert_eq!((&problem["reason"], &problem["latest_offset"]), (&"future".into(), &RECORDS.into()));
 
-    // The files are deleted after the response. The next trim begins only after that.
-    assert_eq!(client.trim("t", 0, 31).await.unwrap(), 31);
-    let left = log_files(data.path());
-    assert!(left.len() < files.len() && left[0].as_str() <= "00000000000000000031.log", "{left:?}");
+    // The files are deleted after the response.
+    let first_kept = files.iter().rfind(|name| name.as_str() <= "00000000000000000031.log").unwrap();
+    assert_ne!(first_kept, &files[0]);
+    node.until("the trimmed files are deleted", || log_files(data.path())[0] == *first_kept);
 
     node.kill().unwrap();
     let mut verify = Command::new(process::binary().unwrap());

@@ -44,7 +44,7 @@ fn a_bad_frame_ends_only_its_own_connection() {
     for (bytes, reason) in [
         (b"GET / HTTP/1.1\r\n\r\n".to_vec(), right_port.as_str()),
         (vec![0x16, 3, 1, 0], "it has begun TLS"),
-        (words(&[0x0200, 1]), "a frame has 33554433 bytes"),
+        (words(&[0x0640, 1]), "a frame has 104857601 bytes"),
         (words(&[0, 8, 999, 0, 0, 1]), "version 0 of request 999"),
         (words(&[0, 8, 3, 99, 0, 1]), "version 99 of request 3"),
         (words(&[0, 14, 3, 1, 0, 1, -1, 0, 2]), "longer than the rest of the frame"),
@@ -57,16 +57,16 @@ fn a_bad_frame_ends_only_its_own_connection() {
     }
 }
 
-/// Each connection gets memory for the four bytes that it has sent.
+/// Each connection announces 16 MiB, and then stalls.
 #[test]
-fn a_length_alone_takes_no_memory() {
+fn only_the_bytes_that_have_arrived_take_memory() {
     let data = tempfile::tempdir().unwrap();
     let node = Process::start(data.path()).unwrap();
     let mut clients = Vec::from_iter((0..40).map(|_| Client::connect(node.kafka_address()).unwrap()));
     for client in &mut clients {
-        client.stream.write_all(&words(&[0x0100, 0])).unwrap();
+        client.stream.write_all(&[words(&[0x0100, 0]), vec![0; 20_000]].concat()).unwrap();
     }
-    http::await_metric(node.address(), "tidegate_in_flight_bytes", 40 * 1_024).unwrap();
+    http::await_metric(node.address(), "tidegate_in_flight_bytes", 40 * 20_000).unwrap();
 
     drop(clients);
     http::await_metric(node.address(), "tidegate_in_flight_bytes", 0).unwrap();

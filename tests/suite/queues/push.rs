@@ -5,8 +5,9 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 use tidegate_tests::endpoint::{Endpoint, Pushed, Reply};
-use tidegate_tests::guarded::Guarded;
-use tidegate_tests::oracle;
+use tidegate_tests::guarded::{Caller, Guarded};
+use tidegate_tests::process::Process;
+use tidegate_tests::{http, oracle};
 
 use super::{NULL, Queue, fill, header, produce, start, values};
 
@@ -91,6 +92,28 @@ fn a_probe_is_a_record_that_was_not_tried() {
     fill(&node.admin, 6);
     Queue::create(&node.admin, "q", &json!({"push": {"url": endpoint.url()}}));
     assert_eq!(values(&endpoint.until_requests(6)[5].records()), json!([5]));
+}
+
+/// Pushes may have 18 connections, of which one queue gets 12. The endpoint takes 40 records, and then hangs.
+#[test]
+fn an_endpoint_that_hangs_slows_only_its_own_queue() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Process::start_after("ulimit -n 400", data.path(), &[]).unwrap();
+    let caller = Caller::anonymous(node.address());
+    caller.must("PUT", "/v1/topics/t", &json!({"partitions": 1})).unwrap();
+    let hanging = Endpoint::start(|pushed| DONE.filter(|_| pushed.records()[0]["value"].is_number())).unwrap();
+    let push = json!({"url": hanging.url(), "concurrency": 64, "timeout_ms": 600_000});
+    let queue = Queue::create(&caller, "hanging", &json!({"push": push}));
+    fill(&caller, 40);
+    queue.until(&json!({"totals/acknowledged": 40}));
+
+    produce(&caller, &json!(vec![json!({"value": "x".repeat(10_000)}); 30]));
+    hanging.until_requests(52);
+    let working = Endpoint::start(|_| DONE).unwrap();
+    Queue::create(&caller, "working", &json!({"push": {"url": working.url()}}))
+        .until(&json!({"totals/acknowledged": 70}));
+    assert_eq!(hanging.requests().len(), 52);
+    http::await_metric(node.address(), "tidegate_in_flight_bytes", 0).unwrap();
 }
 
 #[test]

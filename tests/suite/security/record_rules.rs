@@ -226,18 +226,6 @@ fn added_headers_cannot_fill_the_memory() {
 }
 
 #[test]
-fn a_record_that_takes_too_long_stops_no_reader() {
-    let node = node_with(&["t"], &[]);
-    let records = json!({"records": [{"value": vec![1; 5_000]}, {"value": [2]}]});
-    node.admin.must("POST", "/v1/topics/t/records", &records).unwrap();
-
-    let filter = "value.exists(a, value.exists(b, a + b == 4))";
-    let scope = json!({"actions": ["read"], "topics": [{"name": "t"}], "filter": filter});
-    let export = node.admin.mint(&json!({"scope": scope})).unwrap().call("GET", "/v1/topics/t/export.ndjson", &NULL);
-    assert_eq!(export.unwrap().json()["value"], json!([2]));
-}
-
-#[test]
 fn a_token_works_only_on_queues_with_its_filter() {
     let (node, ann) = chat();
     let own = json!({"topics": ["t"], "filter": filter_of("ann")});

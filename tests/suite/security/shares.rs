@@ -155,6 +155,20 @@ fn unfinished_bodies_leave_room_for_others() {
     assert_eq!(write(&modest, "t", &"x".repeat(50_000)), 200);
 }
 
+/// The response has more than the user's share. It is not one that its handler counts.
+#[test]
+fn any_large_response_counts() {
+    let (_node, [greedy, _]) =
+        two_users(&["--set", "limit.in.flight.bytes=1048576", "--set", "limit.body.bytes=1000000"]);
+    greedy.must("PUT", "/v1/topics/wide", &json!({"partitions": 200})).unwrap();
+    let statuses = [0..100, 100..200].map(|partitions| {
+        let offset = |partition| json!({"topic": "wide", "partition": partition, "next_offset": 0, "metadata": "m".repeat(4_000)});
+        greedy.must("PUT", "/v1/groups/g/offsets", &json!({"offsets": Vec::from_iter(partitions.map(offset))})).unwrap();
+        greedy.call("GET", "/v1/groups/g/offsets", &NULL).unwrap().status
+    });
+    assert_eq!(statuses, [200, 503]);
+}
+
 /// The index of a reader of the state counts for its user.
 #[test]
 fn key_indexes_have_an_owner() {

@@ -7,7 +7,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, maybe_done};
 use futures_util::stream::FuturesOrdered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use kafka_protocol::ResponseError;
@@ -253,8 +253,9 @@ impl<'c> Conversation<'c> {
 
         let is_fetch = request.key == ApiKey::Fetch;
         if !is_fetch && !is_query(request.key) {
-            // The request has had its effect. Its response now delays the next requests.
-            memory.push(context.gateway.limit(LimitKind::KafkaRequests).overdraw(bytes));
+            // The request has had its effect. Its response now counts where the next ones of its kind are admitted.
+            let kind = if request.key == ApiKey::ShareFetch { LimitKind::Responses } else { LimitKind::KafkaRequests };
+            memory.push(context.gateway.limit(kind).overdraw(bytes));
             return Ok(body);
         }
 
@@ -334,12 +335,20 @@ impl<'c> Conversation<'c> {
 
     /// Earlier produces are answered during `work`, which may wait for their memory.
     async fn while_responding<T>(&mut self, work: impl Future<Output = T>) -> Result<T, Closed> {
-        let mut work = pin!(work);
+        let mut work = pin!(maybe_done(work));
         loop {
+            let response = tokio::select! {
+                biased;
+                () = &mut work => return Ok(work.take_output().expect("the work is done")),
+                Some(response) = self.produces.next() => response,
+            };
+
+            // The work may hold a core, so it must not stand still while a client is slow to read.
+            let mut responding = pin!(self.respond(response));
             tokio::select! {
                 biased;
-                result = &mut work => return Ok(result),
-                Some(response) = self.produces.next() => self.respond(response).await?,
+                sent = &mut responding => sent?,
+                () = &mut work => responding.await?,
             }
         }
     }

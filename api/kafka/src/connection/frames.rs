@@ -136,6 +136,10 @@ impl<'c> Frames<'c> {
     }
 }
 
+fn too_slow() -> Closed {
+    Closed::because("a frame arrives too slowly")
+}
+
 impl Partial {
     /// Takes the next step: it reads some bytes, or waits for the reserve.
     async fn fill(
@@ -146,6 +150,13 @@ impl Partial {
     ) -> Result<(), Closed> {
         let missing = self.length - self.bytes.len();
         if let (Stage::WaitsForReserve, Some(caller)) = (&self.stage, caller) {
+            // A length alone gets no part of the reserve.
+            if self.bytes.len() + inbox.len() < INBOX_BYTES {
+                inbox.reserve(INBOX_BYTES - inbox.len());
+                let read = timeout_at(self.deadline, stream.read_buf(inbox)).await.map_err(|_| too_slow())??;
+                return if read == 0 { Err(Closed::Quietly) } else { Ok(()) };
+            }
+
             let reserve = caller.limit(LimitKind::KafkaReserve);
             self.memory.wait(reserve, missing, Instant::now() + MEMORY_TIMEOUT).await?;
             self.stage = Stage::Reserved;
@@ -182,7 +193,7 @@ impl Partial {
             }
             polled.map(Some)
         });
-        let read = timeout_at(deadline, attempts).await.map_err(|_| Closed::because("a frame arrives too slowly"))?;
+        let read = timeout_at(deadline, attempts).await.map_err(|_| too_slow())?;
         let Some(read) = read.transpose()? else { return Ok(()) };
         if read == 0 {
             return Err(Closed::Quietly);

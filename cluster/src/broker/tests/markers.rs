@@ -34,7 +34,8 @@ impl Open {
         batch.push(&set.finish());
         let payload = Payload::Batches(vec![batch.finish_transactional(producer.stamp(0))]);
 
-        let slot = broker.appends().to(first_of(broker), Some(LONG), None).reserve(100).unwrap();
+        let slot =
+            broker.appends().to(first_of(broker), Some(LONG), None).reserve(100, broker.request_memory()).unwrap();
         let receipt = slot.send(payload, 100, Acks::All).wait(LONG).await.unwrap();
         Self { producer, records_end: receipt.last_offset.next() }
     }

@@ -15,6 +15,7 @@ use uuid::Uuid;
 
 use super::*;
 use crate::config::*;
+use crate::limits::{Limit, LimitKind};
 use crate::peer::NoPeers;
 use crate::subscription::{FetchLimits, Fetched, OffsetQuery, OffsetReset, StartPosition};
 use crate::{
@@ -100,6 +101,12 @@ fn config() -> BrokerConfig {
         mending_backoff: Duration::from_secs(36_000),
         journal_bytes: 0,
         idempotency_memory: IDEMPOTENCY_MEMORY,
+    }
+}
+
+impl Broker {
+    fn request_memory(&self) -> &Limit {
+        self.limits().of(LimitKind::Requests)
     }
 }
 

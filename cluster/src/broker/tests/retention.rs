@@ -240,3 +240,29 @@ async fn a_clock_that_jumps_deletes_nothing() {
     assert_eq!(earliest(&node, &topic).await, 4);
     node.stop().await;
 }
+
+/// The queues of a topic answer only when those of the other topic have been asked too.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_queues_of_all_topics_are_asked_together() {
+    let node = Node::start(Faulty::new()).await;
+    for name in ["t", "other"] {
+        let topic = node.topic(name, &[("segment.bytes", "1048576"), ("retention.ms", "3600000")]).await;
+        produce_large(&node, &topic).await;
+    }
+    node.broker.stop().await;
+
+    let parts = Node::parts(&node.clock, &node.disk.after_crash(Crash::LoseAll), &node.metadata);
+    let registry = PartitionRegistry::new(parts.config, parts.store, parts.clock, parts.quorum.watch(), parts.peers);
+    let registry = registry.unwrap();
+    registry.start(&node.metadata.image()).await.unwrap();
+    let both = Arc::new(tokio::sync::Barrier::new(2));
+    registry.ask_before_retention(Box::new(move |_| {
+        let both = Arc::clone(&both);
+        async move { both.wait().map(|_| BTreeMap::new()).await }.boxed()
+    }));
+
+    node.clock.pass(2 * HOUR_MS);
+    tokio::time::timeout(LONG, registry.apply_retention()).await.unwrap();
+    assert!(registry.all_open().iter().all(|(_, partition)| partition.reader().log_start().get() == 1));
+    registry.stop().await;
+}

@@ -214,13 +214,13 @@ fn check(sent: &SentBatch, rules: &TopicRules<'_>, image: &MetadataImage) -> Res
 }
 
 fn only_batch(bytes: &Bytes, rules: &TopicRules<'_>) -> Result<StoredBatch, BatchError> {
-    let stored = StoredBatch::parse_sent(bytes)?;
-    let actual = stored.bytes().len();
-    if actual < bytes.len() {
-        return Err(BatchError::Rule("a request has one batch for each partition"));
+    // The size comes first, because a length beyond that of any log would be reported as damage.
+    if bytes.len() > rules.batch_bytes_max {
+        return Err(BatchError::TooLarge { actual: bytes.len(), limit: rules.batch_bytes_max });
     }
-    if actual > rules.batch_bytes_max {
-        return Err(BatchError::TooLarge { actual, limit: rules.batch_bytes_max });
+    let stored = StoredBatch::parse_sent(bytes)?;
+    if stored.bytes().len() < bytes.len() {
+        return Err(BatchError::Rule("a request has one batch for each partition"));
     }
     Ok(stored)
 }

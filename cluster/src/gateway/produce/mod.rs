@@ -285,12 +285,12 @@ impl<'g> Produce<'g> {
             let slot = match self.gateway.led_here(&self.topic, partition)? {
                 Some(open) => {
                     check_keys(&open, payload.stamps(), now)?;
-                    let mut slot = open.reserve(bytes, broker.request_memory())?;
+                    let mut slot = open.reserve(bytes, self.gateway.request_memory())?;
                     slot.redirect = may_redirect.then(|| Box::new(forward()) as _);
                     slot.known_partitions = known_partitions;
                     Slot::Local(slot)
                 }
-                None => forward().reserve(bytes)?,
+                None => forward().reserve(bytes, self.gateway.request_memory())?,
             };
             slots.push((partition, slot.expecting(self.options.expected_offset), payload, bytes));
         }

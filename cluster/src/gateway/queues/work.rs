@@ -317,11 +317,15 @@ impl Gateway {
         while let Some((&delivery, later)) = rest.split_first().filter(|_| failure.is_none()) {
             let Delivery { receipt, .. } = delivery;
             match reader.get(receipt.address).await {
-                Ok(Ok(record)) if self.is_foreign(&record, worked.sources.get(&receipt.address.source)).await? => {
-                    let error = Some(shortened("the filter of its worker's token does not match it"));
-                    settlements.push(Settlement { error, ..verdict_on(receipt, Verdict::Reject) });
-                }
                 Ok(Ok(record)) => {
+                    if let Some(reason) = self.why_foreign(&record, worked.sources.get(&receipt.address.source)).await?
+                    {
+                        let error = Some(shortened(reason));
+                        settlements.push(Settlement { error, ..verdict_on(receipt, Verdict::Reject) });
+                        rest = later;
+                        continue;
+                    }
+
                     let bytes = record.record.get().content_bytes();
                     if !received.jobs.is_empty() && received.memory.amount() + bytes > request.max_bytes {
                         break;
@@ -356,14 +360,22 @@ impl Gateway {
         failure.or(settled.err().filter(|_| received.jobs.is_empty())).map_or(Ok(()), Err)
     }
 
-    /// Whether the caller's token may not read a record. A redriven one has not passed the filter of the queue.
-    async fn is_foreign(&self, record: &QueueRecord, source: Option<&SourceRef>) -> Result<bool, Error> {
+    /// Why the caller's token may not read a record. A redriven one has not passed the filter of the queue.
+    async fn why_foreign(
+        &self,
+        record: &QueueRecord,
+        source: Option<&SourceRef>,
+    ) -> Result<Option<&'static str>, Error> {
         let is_redriven = source.is_some_and(|source| source.has_dead_letters);
-        let Some(filter) = is_redriven.then(|| self.read_filter()).flatten() else { return Ok(false) };
+        let Some(filter) = is_redriven.then(|| self.read_filter()).flatten() else { return Ok(None) };
 
         let QueueRecord { partition: at, record, .. } = record.clone();
-        let matches = move || Expression::compile(&filter).ok()?.evaluate(at.partition, &record.get()).ok()?;
-        Ok(Box::pin(self.compute(Work::Unpacking, matches)).await? != Some(true))
+        let matches = move || Expression::compile(&filter).map(|filter| filter.evaluate(at.partition, &record.get()));
+        Ok(match Box::pin(self.compute(Work::Unpacking, matches)).await? {
+            Ok(Ok(Some(true))) => None,
+            Ok(Err(_)) => Some("the filter of its worker's token is too expensive for it"),
+            _ => Some("the filter of its worker's token does not match it"),
+        })
     }
 
     async fn send_verdicts(

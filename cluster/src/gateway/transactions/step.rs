@@ -280,9 +280,11 @@ impl Gateway {
 
     fn reserve(&self, topic: &Topic, partition: PartitionIndex, bytes: usize, wait: Duration) -> Result<Slot, Error> {
         let forward = || self.broker.appends().to(PartitionRef::new(topic, partition), Some(wait), None);
-        let Some(open) = self.led_here(topic, partition)? else { return forward().reserve(bytes) };
+        let Some(open) = self.led_here(topic, partition)? else {
+            return forward().reserve(bytes, self.request_memory());
+        };
 
-        let mut slot = open.reserve(bytes, self.broker.request_memory())?;
+        let mut slot = open.reserve(bytes, self.request_memory())?;
         slot.redirect = (!self.broker.leaders().is_alone()).then(|| Box::new(forward()) as _);
         Ok(Slot::Local(slot))
     }

@@ -49,7 +49,7 @@ impl Fixture {
             Payload::Batches(batches) => batches.iter().map(tidegate_types::RecordBatch::len).sum(),
             Payload::Marker(_) => 0,
         };
-        let (reply, result) = AppendReply::new(Acks::All, Vec::new());
+        let (reply, result) = AppendReply::new(Acks::All, crate::Permits::default());
         self.leader.push(Append::new(payload, bytes, reply));
         Pending(result)
     }
@@ -60,7 +60,7 @@ impl Fixture {
     }
 
     fn look_up(&mut self, producer: i64, sequence: i32) -> oneshot::Receiver<AppendResult> {
-        let (reply, result) = AppendReply::new(Acks::All, Vec::new());
+        let (reply, result) = AppendReply::new(Acks::All, crate::Permits::default());
         self.leader.push(Append::lookup(vec![(numbered(producer, sequence), 1)], reply));
         result
     }
@@ -140,7 +140,7 @@ fn appends_from_before_added_partitions_are_refused() {
     let mut fixture = Fixture::new(TopicConfig::default());
     for (known, answer) in [(1, Some(Err(ErrorCode::LeaderUnavailable))), (2, at(0)), (1, at(0))] {
         let payload = Payload::Records { set: records(1, 10), producer: Some(numbered(1, 0)) };
-        let (reply, result) = AppendReply::new(Acks::All, Vec::new());
+        let (reply, result) = AppendReply::new(Acks::All, crate::Permits::default());
         fixture.leader.push(Append { known_partitions: Some(known), ..Append::new(payload, 100, reply) });
         fixture.write();
         assert_eq!(Pending(result).answer(), answer);
@@ -359,7 +359,7 @@ fn expect_last(script: &[Step], expected: Result<u64, ErrorCode>) {
             if place == division {
                 fixture.write();
             }
-            let (reply, result) = AppendReply::new(Acks::All, Vec::new());
+            let (reply, result) = AppendReply::new(Acks::All, crate::Permits::default());
             fixture.leader.push(step.append(reply));
             last = Some(Pending(result));
         }

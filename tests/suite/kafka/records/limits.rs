@@ -1,7 +1,6 @@
 //! Memory, quotas and metrics of produces and fetches.
 
-use std::io::{Read as _, Write as _};
-use std::time::Duration;
+use std::io::{Cursor, Read as _, Write as _};
 
 use kafka_protocol::messages::{HeartbeatRequest, MetadataRequest};
 use tidegate_tests::guarded::Caller;
@@ -28,6 +27,10 @@ fn large_batch() -> Bytes {
     keyed(&[&"k".repeat(900_000)])
 }
 
+fn medium_batch() -> Bytes {
+    keyed(&[&"k".repeat(390_000)])
+}
+
 /// Both responses are larger than the buffers of a socket.
 #[test]
 fn a_response_counts_until_it_is_read() {
@@ -48,7 +51,8 @@ fn a_response_counts_until_it_is_read() {
     }
 }
 
-/// The pool has room for the request, and for its response only after other clients have left.
+/// Consumers that do not read take the memory for responses. Writes go on, and a large response follows when they
+/// leave.
 #[test]
 fn a_large_response_waits_for_memory() {
     let (_data, node, mut client) = open_node(&SMALL_POOL);
@@ -56,30 +60,94 @@ fn a_large_response_waits_for_memory() {
     for topic in 0..500 {
         caller.must("PUT", &format!("/v1/topics/{topic:0>240}"), &json!({"partitions": 1})).unwrap();
     }
+    assert!((0..80).all(|_| produce(&mut client, 0, medium_batch()).is_ok()));
 
-    let holders = [(); 22].map(|()| {
+    let mut all = fetching(&[(0, 0)]);
+    all.topics[0].partitions[0].partition_max_bytes = i32::MAX;
+    let holders = [(); 2].map(|()| {
         let mut holder = Client::connect(node.kafka_address()).unwrap();
-        holder.stream.write_all(&[&50_000_u32.to_be_bytes()[..], &[0; 1_000]].concat()).unwrap();
+        holder.send(12, &all).unwrap();
+        holder.stream.read_exact(&mut [0; 4]).unwrap();
         holder
     });
-    http::await_metric(node.address(), IN_FLIGHT, 1_100_000).unwrap();
+    assert_eq!(produce(&mut client, 1, medium_batch()), Ok(0));
     client.send(12, &MetadataRequest::default().with_topics(None)).unwrap();
-    client.stream.set_read_timeout(Some(Duration::from_millis(500))).unwrap();
-    assert!(!client.is_closed());
+    http::await_metric(node.address(), r#"tidegate_limit_waiters{limit="kafka_response_bytes"}"#, 1).unwrap();
 
     drop(holders);
-    client.stream.set_read_timeout(None).unwrap();
     assert_eq!(client.receive::<MetadataRequest>(12).unwrap().topics.len(), 501);
 }
 
-/// A frame needs room for itself and for its batches in their queues.
+/// The beginnings of the frames alone are more than the memory for frames.
+#[test]
+fn producers_that_exceed_the_memory_all_complete() {
+    let (_data, node, _) = open_node(&SMALL_POOL);
+    let mut encoder = Client::over(Cursor::new(Vec::new()));
+    encoder.send(12, &producing([(0, medium_batch())])).unwrap();
+    let (beginning, rest) = encoder.stream.get_ref().split_at(50_000);
+
+    let mut clients = [(); 24].map(|()| Client::connect(node.kafka_address()).unwrap());
+    clients.iter_mut().for_each(|client| client.stream.write_all(beginning).unwrap());
+    let finish = |mut client: Client| {
+        client.stream.write_all(rest).unwrap();
+        client.sent += 1;
+        produced(&client.receive::<ProduceRequest>(12).unwrap())[0].unwrap()
+    };
+    let mut offsets = std::thread::scope(|scope| {
+        clients.map(|client| scope.spawn(move || finish(client))).map(|it| it.join().unwrap())
+    });
+
+    offsets.sort_unstable();
+    assert!(offsets.into_iter().eq(0..24), "{offsets:?}");
+    http::await_metric(node.address(), IN_FLIGHT, 0).unwrap();
+}
+
+/// Both requests are larger than `limit.body.bytes`.
+#[test]
+fn a_request_may_be_as_large_as_kafka_allows() {
+    let (_data, _node, mut client) = open_node(&[]);
+    let batch = large_batch();
+    let response = client.call(12, &producing((0..40).map(|number| (number % 3, batch.clone())))).unwrap();
+    assert_eq!(produced(&response), Vec::from_iter((0..40).map(|number| Ok(number / 3))));
+
+    let too_large = kafka_protocol::ResponseError::MessageTooLarge.code();
+    let mut oversized = batch.to_vec();
+    oversized.resize(40 << 20, 0);
+    oversized[8..12].copy_from_slice(&((40_i32 << 20) - 12).to_be_bytes());
+    assert_eq!(produce(&mut client, 0, oversized.into()), Err(too_large));
+    assert_eq!(produce(&mut client, 0, keyed(&["a"])), Ok(14));
+}
+
 #[test]
 fn a_frame_that_never_gets_memory_is_refused_at_once() {
     let (_data, node, mut client) = open_node(&SMALL_POOL);
-    assert_eq!(produce(&mut client, 0, keyed(&[&"k".repeat(390_000)])), Ok(0));
+    assert_eq!(produce(&mut client, 0, keyed(&[&"k".repeat(590_000)])), Ok(0));
 
     let _ = client.send(12, &producing([(0, large_batch())]));
-    assert!(client.is_closed() && node.prints("the limit is 400000"), "{}", node.output());
+    assert!(client.is_closed() && node.prints("the limit is 600000"), "{}", node.output());
+}
+
+/// The first record of each partition is in a sealed segment, and responses may keep 18 of those open.
+#[test]
+fn a_fetch_keeps_only_some_files_open() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Process::start_after("ulimit -n 400", data.path(), &[]).unwrap();
+    let topic = json!({"partitions": 30, "config": {"segment.bytes": "1048576"}});
+    Caller::anonymous(node.address()).must("PUT", "/v1/topics/t", &topic).unwrap();
+    let mut client = Client::connect(node.kafka_address()).unwrap();
+    let batch = keyed(&[&"k".repeat(530_000)]);
+    for _ in 0..2 {
+        client.call(12, &producing((0..30).map(|index| (index, batch.clone())))).unwrap();
+    }
+
+    let mut unread = Vec::from_iter((0..30).map(|index| (index, 0)));
+    while !unread.is_empty() {
+        let mut served = fetched(&client.call(12, &fetching(&unread)).unwrap());
+        served.retain(|(_, offsets)| *offsets == Ok(vec![0]));
+        assert!((1..=18).contains(&served.len()), "{served:?}");
+        unread.retain(|(index, _)| served.iter().all(|(other, _)| other != index));
+    }
+    http::await_metric(node.address(), r#"tidegate_limit_used{limit="response_files"}"#, 0).unwrap();
 }
 
 /// The fetch uses the quota of a quarter of an hour. A member would be expelled meanwhile, and read the batch again.

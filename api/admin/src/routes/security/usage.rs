@@ -37,8 +37,8 @@ struct UsageItem {
     /// The user. `User:ANONYMOUS` has what was stored without an owner.
     principal: String,
     /// The pool; its name ends with its unit. Of the cluster: `producer_names`, `token_bytes`. Of the coordinator or
-    /// node on which the user is nearest to its limit: `group_bytes`, `replicas`. Of the node that answers:
-    /// `request_bytes`, `subscription_bytes`, `filter_bytes`, `message_bytes`, `key_index_bytes`, `key_list_bytes`.
+    /// node on which the user is nearest to its limit: `group_bytes`, `replicas`. Of the node that answers: the limits
+    /// that the metric `tidegate_limit_used` lists, such as `request_bytes`, `response_bytes` and `push_connections`.
     /// Later versions may add pools.
     #[schema(value_type = String)]
     pool: &'static str,
