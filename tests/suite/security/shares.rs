@@ -169,6 +169,15 @@ fn any_large_response_counts() {
     assert_eq!(statuses, [200, 503]);
 }
 
+#[test]
+fn the_partitions_of_a_queue_count_for_its_owner() {
+    let (node, [greedy, _]) = two_users(&[]);
+    greedy.must("PUT", "/v1/topics/wide", &json!({"partitions": 512})).unwrap();
+    greedy.must("PUT", "/v1/queues/q", &json!({"topics": ["wide"]})).unwrap();
+    holds(&node, "queues", 3..=3);
+    holds(&node, "queue_bytes", 512 << 10..600 << 10);
+}
+
 /// The index of a reader of the state counts for its user.
 #[test]
 fn key_indexes_have_an_owner() {

@@ -182,6 +182,12 @@ pub struct Findings {
 }
 
 impl Findings {
+    /// The sources that it is about.
+    pub fn sources(&self) -> impl Iterator<Item = SourceIndex> {
+        let truncated = self.truncated.iter().map(|(index, _)| *index);
+        truncated.chain(self.starts.keys().copied()).chain(self.scans.iter().map(|scan| scan.source))
+    }
+
     pub fn is_empty(&self) -> bool {
         self.truncated.is_empty() && self.starts.is_empty() && self.scans.is_empty()
     }
@@ -191,10 +197,19 @@ impl Findings {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct ScanPlan {
     pub generation: u64,
-    /// Those that have a leader.
+    /// Those that have a leader, in the order of their indexes.
     pub sources: Vec<PlannedSource>,
+    /// Whether `sources` has only those of the last findings and the paused ones. The others have not changed.
+    pub is_partial: bool,
     /// The memory of the queue in bytes.
     pub memory: usize,
+}
+
+impl ScanPlan {
+    /// The position of a source in `sources`.
+    pub fn position(&self, index: SourceIndex) -> Option<usize> {
+        self.sources.binary_search_by_key(&index, |planned| planned.index).ok()
+    }
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

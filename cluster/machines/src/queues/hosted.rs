@@ -29,6 +29,8 @@ use crate::coordinator::Answer;
 
 /// The receives that wait for one queue.
 const WORKERS_MAX: usize = 10_000;
+/// The memory of a partition that a queue reads: in the metadata, here, and in the scanner.
+const SOURCE_BYTES: usize = 1 << 10;
 /// The dead letters of one reply.
 const LETTERS_MAX: usize = 256;
 /// The keys of a description.
@@ -276,6 +278,8 @@ impl Hosted {
             return Answer::Later { reply, at_most: wait, otherwise: Reply::Scan(None) };
         }
 
+        let changed = BTreeSet::from_iter(findings.sources().chain(paused));
+
         // A refused finding changes nothing, and the plan tells the scanner how to go on.
         for (source, Start { offset, epoch }) in findings.truncated {
             let _ = self.queue.truncate(source, offset, epoch);
@@ -286,19 +290,29 @@ impl Hosted {
         for scan in findings.scans {
             let _ = self.queue.scan(scan);
         }
-        Answer::Now(Reply::Scan(Some(self.plan())))
+
+        // The work for one record must not grow with the number of partitions.
+        let plan = if self.queue.has_room() { self.plan_of(changed, true) } else { self.plan() };
+        Answer::Now(Reply::Scan(Some(plan)))
     }
 
     /// The plan of the scanner. A paused queue looks at no log, so that a restore can give it its positions before any
     /// record ends.
     fn plan(&self) -> ScanPlan {
-        let online = self.sources.active.iter().filter(|(_, source)| source.has_leader && !self.queue.rules.is_paused);
-        let sources = online.filter_map(|(&index, _)| {
+        self.plan_of(self.sources.active.keys().copied(), false)
+    }
+
+    fn plan_of(&self, indexes: impl IntoIterator<Item = SourceIndex>, is_partial: bool) -> ScanPlan {
+        let is_online = |index: &SourceIndex| self.sources.active.get(index).is_some_and(|source| source.has_leader);
+        let online = indexes.into_iter().filter(|index| is_online(index) && !self.queue.rules.is_paused);
+        let sources = online.filter_map(|index| {
             let source = self.sources.reference(&self.queue, index)?;
             let known_end = self.queue.state().known_end(index);
             Some(PlannedSource { index, source, known_end, wanted: self.queue.wanted(index) })
         });
-        ScanPlan { generation: self.generation, sources: sources.collect(), memory: self.queue.state().memory() }
+
+        let memory = self.queue.state().memory() + self.sources.active.len() * SOURCE_BYTES;
+        ScanPlan { generation: self.generation, sources: sources.collect(), is_partial, memory }
     }
 
     fn replan(&mut self) {

@@ -18,7 +18,7 @@ use super::history::{RetiredNames, TopicHistory};
 pub use super::node::{KafkaAddress, Node, NodeProcess, NodeState, Roles};
 pub use super::producers::{BoundEpochs, Producer, Producers};
 pub use super::producers::{owner_and_name, stored_name};
-use super::queue::{QUEUES_MAX, QueueDefinition};
+use super::queue::{PARTITIONS_PER_QUEUE, QUEUES_MAX, QueueDefinition};
 pub use super::secret::ClusterSecret;
 use crate::security::principal::Principal;
 use crate::security::{Accounts, AuditOutbox};
@@ -111,9 +111,16 @@ impl MetadataImage {
 
     /// The number of queues that an owner has, and the number that it may have now.
     pub fn queue_usage(&self, owner: Option<&Principal>) -> (usize, usize) {
-        let held = self.queues.values().filter(|queue| queue.owner.as_ref() == owner).count();
-        let free = QUEUES_MAX.saturating_sub(self.queues.len());
+        let own = self.queues.values().filter(|queue| queue.owner.as_ref() == owner);
+        let held = own.map(|queue| self.queue_weight(queue)).sum();
+        let free = QUEUES_MAX.saturating_sub(self.queues.values().map(|queue| self.queue_weight(queue)).sum());
         (held, if owner.is_some() { share(held, free) } else { held + free })
+    }
+
+    /// The number of queues for which a queue counts.
+    pub fn queue_weight(&self, queue: &QueueDefinition) -> usize {
+        let topics = queue.settings.topics.iter().filter_map(|name| self.topic(name.as_str()));
+        1 + topics.map(|topic| topic.partitions.len()).sum::<usize>() / PARTITIONS_PER_QUEUE
     }
 
     /// The limit for copying in a reassignment, in bytes per second and receiving node.

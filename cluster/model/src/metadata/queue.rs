@@ -13,6 +13,8 @@ use crate::security::principal::Principal;
 
 /// The queues of a cluster.
 pub const QUEUES_MAX: usize = 4_096;
+/// A queue counts as one more for each so many partitions that it reads, because each takes memory.
+pub const PARTITIONS_PER_QUEUE: usize = 256;
 
 /// Tells a queue from an earlier one with the same name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -98,8 +98,13 @@ impl Queue {
     /// Records behind another one of their key are not ready, so a stuck key does not stop the scans.
     pub fn wanted(&self, source: SourceIndex) -> Option<Range<Offset>> {
         let share = self.limits.ready.div_ceil(self.state.sources.len().clamp(1, READY_SHARES_MAX));
-        let has_room = self.has_waiting_room() && self.tried_room() > 0 && self.state.lanes.urgent(source) < share;
+        let has_room = self.has_room() && self.state.lanes.urgent(source) < share;
         self.state.unread(source).filter(|_| has_room)
+    }
+
+    /// Whether the queue as a whole may read more records.
+    pub fn has_room(&self) -> bool {
+        self.has_waiting_room() && self.tried_room() > 0
     }
 
     /// The leader epoch in which the queue has last seen a source. Before a scan or a redrive in a later one, the

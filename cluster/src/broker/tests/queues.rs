@@ -309,3 +309,19 @@ async fn a_waiting_worker_is_woken() {
     assert!(matches!(worked, Some(Reply::Work(worked)) if worked.grant.len() == 1));
     assert!(own.step.now - start < Duration::from_secs(2));
 }
+
+/// The queue has a topic and a dead-letter topic.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_reply_to_a_scan_leaves_out_the_other_sources() {
+    let mut machine = Machine::with(1).await;
+    let mut plan_after = |generation, findings| {
+        let call = QueueCall::Scan { generation, findings, paused: Vec::new(), wait: Duration::ZERO };
+        let Ok(Answer::Now(Reply::Scan(Some(plan)))) = machine.call(call) else { panic!("no plan") };
+        plan
+    };
+
+    let whole = plan_after(None, Findings::default());
+    let findings = Findings { starts: [(SourceIndex(0), Offset::ZERO)].into(), ..Findings::default() };
+    let partial = plan_after(Some(whole.generation), findings);
+    assert_eq!([whole, partial].map(|plan| (plan.sources.len(), plan.is_partial)), [(2, false), (1, true)]);
+}

@@ -49,6 +49,10 @@ struct Scanner<'s> {
     changes: Mutex<LogChanges>,
     /// The sources that could not be read, each with its error and the time of the next attempt.
     failed: BTreeMap<SourceIndex, (String, Instant)>,
+    /// The sources that may have something to report. A round looks at no others.
+    unchecked: BTreeSet<SourceIndex>,
+    /// When a round next looks at all sources.
+    next_full_check: Instant,
     /// The source that the next round reads first.
     turn: SourceIndex,
     /// That of the last plan.
@@ -98,6 +102,8 @@ impl Gateway {
             logs: BTreeMap::new(),
             changes: Mutex::default(),
             failed: BTreeMap::new(),
+            unchecked: BTreeSet::new(),
+            next_full_check: Instant::now(),
             turn: SourceIndex::default(),
             generation: None,
             held: None,
@@ -125,21 +131,28 @@ impl Scanner<'_> {
             self.logs.values_mut().for_each(|open| open.start = Offset::ZERO);
         }
 
-        self.open_logs(&plan).await;
+        for _ in 0..plan.sources.len() {
+            let Some((index, is_closed)) = self.changes.get_mut().next_now() else { break };
+            self.note_change(index, is_closed);
+        }
+        if self.is_troubled(&plan) || self.next_full_check <= Instant::now() {
+            self.open_logs(&plan).await;
+            self.unchecked = plan.sources.iter().map(|source| source.index).collect();
+            self.next_full_check = Instant::now() + WORK_WAIT;
+        }
+
         let findings = self.look(&plan).await;
         if !findings.is_empty() {
-            let next = self.report(Some(plan.generation), findings).await;
+            let next = self.report(Some(plan), findings).await;
             self.generation.take_if(|_| next.is_none());
             return next;
         }
 
-        let is_troubled = !self.failed.is_empty() || !self.has_room || self.logs.len() < plan.sources.len();
-        let wait = if is_troubled { ERROR_PAUSE } else { WORK_WAIT };
-        let paused = plan.sources.iter().filter(|source| source.wanted.is_none()).map(|source| source.index).collect();
-        let call = QueueCall::Scan { generation: Some(plan.generation), findings, paused, wait };
+        let wait = if self.is_troubled(&plan) { ERROR_PAUSE } else { WORK_WAIT };
+        let call = QueueCall::Scan { generation: Some(plan.generation), findings, paused: paused(&plan), wait };
         tokio::select! {
             reply = self.node.ask_own(self.queue, call) => match reply {
-                Ok(Reply::Scan(next)) => next,
+                Ok(Reply::Scan(Some(next))) => self.merge(plan, next),
                 _ => None,
             },
             (index, is_closed) = std::future::poll_fn(|context| self.changes.get_mut().poll_next(context)) => {
@@ -149,17 +162,40 @@ impl Scanner<'_> {
         }
     }
 
-    async fn report(&self, generation: Option<u64>, findings: Findings) -> Option<ScanPlan> {
-        let call = QueueCall::Scan { generation, findings, paused: Vec::new(), wait: Duration::ZERO };
+    async fn report(&mut self, plan: Option<ScanPlan>, findings: Findings) -> Option<ScanPlan> {
+        let generation = plan.as_ref().map(|plan| plan.generation);
+        let plan = plan.unwrap_or_default();
+        let call = QueueCall::Scan { generation, findings, paused: paused(&plan), wait: Duration::ZERO };
         match self.node.ask_own(self.queue, call).await {
-            Ok(Reply::Scan(plan)) => plan,
+            Ok(Reply::Scan(Some(next))) => self.merge(plan, next),
             _ => None,
         }
     }
 
+    /// The plan that follows from a reply. The next round looks at the sources of that reply.
+    fn merge(&mut self, mut plan: ScanPlan, next: ScanPlan) -> Option<ScanPlan> {
+        if !next.is_partial {
+            self.next_full_check = Instant::now();
+            return Some(next);
+        }
+
+        for planned in next.sources {
+            let position = plan.position(planned.index)?;
+            self.unchecked.insert(planned.index);
+            plan.sources[position] = planned;
+        }
+        Some(ScanPlan { memory: next.memory, ..plan })
+    }
+
+    fn is_troubled(&self, plan: &ScanPlan) -> bool {
+        !self.failed.is_empty() || !self.has_room || self.logs.len() < plan.sources.len()
+    }
+
     fn note_change(&mut self, index: usize, is_closed: bool) {
-        if let Some(index) = u32::try_from(index).ok().filter(|_| is_closed) {
-            self.logs.remove(&SourceIndex(index));
+        let Ok(index) = u32::try_from(index).map(SourceIndex) else { return };
+        self.unchecked.insert(index);
+        if is_closed || self.logs.get(&index).is_some_and(|open| open.log.readable().is_err()) {
+            self.logs.remove(&index);
         }
     }
 
@@ -170,6 +206,10 @@ impl Scanner<'_> {
         // A state that is too large stays in memory, so it takes what is left.
         let left = pool.free();
         self.held = pool.admit(plan.memory.min(left)).ok();
+        if !self.has_room {
+            // The rounds without room have left records unread.
+            self.next_full_check = Instant::now();
+        }
         self.has_room = self.held.is_some() && plan.memory < left;
         self.has_room
     }
@@ -182,10 +222,6 @@ impl Scanner<'_> {
 
     /// Opens the logs that are missing or have a new version.
     async fn open_logs(&mut self, plan: &ScanPlan) {
-        for _ in 0..plan.sources.len() {
-            let Some((index, is_closed)) = self.changes.get_mut().next_now() else { break };
-            self.note_change(index, is_closed);
-        }
         let planned = BTreeSet::from_iter(plan.sources.iter().map(|source| source.index));
         self.logs.retain(|index, open| planned.contains(index) && open.log.readable().is_ok());
         self.failed.retain(|index, _| planned.contains(index));
@@ -221,7 +257,8 @@ impl Scanner<'_> {
     async fn look(&mut self, plan: &ScanPlan) -> Findings {
         let mut findings = Findings::default();
         let mut unread = Vec::new();
-        for planned in &plan.sources {
+        let unchecked = std::mem::take(&mut self.unchecked);
+        for planned in unchecked.into_iter().filter_map(|index| Some(&plan.sources[plan.position(index)?])) {
             match self.compare(planned, &mut findings) {
                 Ok(Some(offsets)) if self.has_room => unread.push((planned, offsets)),
                 Ok(_) if self.logs.contains_key(&planned.index) => _ = self.failed.remove(&planned.index),
@@ -229,6 +266,8 @@ impl Scanner<'_> {
                 Err(error) => self.fail(planned, &error),
             }
         }
+
+        self.unchecked.extend(unread.iter().map(|(planned, _)| planned.index));
 
         let first = unread.partition_point(|(planned, _)| planned.index < self.turn);
         unread.rotate_left(first);
@@ -301,6 +340,11 @@ impl Scanner<'_> {
         let work = if judge.filter.is_some() && !reads.is_empty() { Work::Unpacking } else { Work::Bytes(0) };
         self.owner.compute(work, move || reads.iter().map(|read| judge.scan(read)).collect()).await
     }
+}
+
+/// The sources of which the queue has enough records.
+fn paused(plan: &ScanPlan) -> Vec<SourceIndex> {
+    plan.sources.iter().filter(|source| source.wanted.is_none()).map(|source| source.index).collect()
 }
 
 /// Decides what a queue gets to know of each record.

@@ -19,7 +19,9 @@ impl MetadataState {
         }
 
         let (held, limit) = self.image.queue_usage(queue.owner.as_ref());
-        if queue.revision == 0 && held >= limit {
+        let before = self.image.queues.get(&queue.name).map_or(0, |known| self.image.queue_weight(known));
+        let added = self.image.queue_weight(queue).saturating_sub(before);
+        if added > 0 && held + added > limit {
             return Err(CommandRejection::TooManyQueues);
         }
         let topic = &queue.settings.dead_letter_topic;
