@@ -10,6 +10,7 @@ use futures_util::{FutureExt as _, StreamExt as _};
 use tidegate_cluster::{Error, Gateway, Job, Limit, LimitKind, Permit, ReceiveRequest, Received, Settle, StallReport};
 use tidegate_cluster::{PushAttempt, PushStatus, StallCause};
 use tidegate_model::queues::{Push, QueueDefinition};
+use tidegate_model::security::Direction;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
@@ -29,6 +30,8 @@ const ATTEMPTS_KEPT: usize = 100;
 const TICK: Duration = Duration::from_millis(500);
 /// The bytes of the records that a probe is chosen from.
 const PROBE_CHOICE_BYTES: usize = 16 << 20;
+/// A longer wait for the quota is reported.
+const QUOTA_STALL: Duration = Duration::from_secs(10);
 /// How long a receive may still take when the pusher stops.
 const LAST_RECEIVE_WAIT: Duration = Duration::from_millis(200);
 
@@ -91,8 +94,8 @@ impl Pusher {
         let mut receiving = None;
         loop {
             let now = Instant::now();
-            if receiving.is_none() && self.endpoint.is_some() && self.error.as_ref().is_none_or(|(_, end)| *end <= now)
-            {
+            let may_receive = self.endpoint.is_some() && self.error.as_ref().is_none_or(|(_, end)| *end <= now);
+            if receiving.is_none() && may_receive && self.is_within_quota() {
                 let available = self.connections.available();
                 if available == 0 && self.requests.is_empty() {
                     self.fail("other queues have all connections that the node, or the owner, may have".to_owned());
@@ -124,6 +127,11 @@ impl Pusher {
                 else => return,
             }
         }
+    }
+
+    /// The next tick looks again, because an administrator may raise the quota.
+    fn is_within_quota(&self) -> bool {
+        self.runner.charge(Direction::Out, 0).is_zero()
     }
 
     /// Asks for the records of so many requests. A batch that has failed is taken apart, so each needs its own receive.
@@ -174,6 +182,7 @@ impl Pusher {
                 break;
             };
 
+            self.runner.charge(Direction::Out, message.body.len() as u64);
             let jobs = Vec::from_iter(jobs.drain(..count));
             let node = self.node.clone();
             let queue = Arc::clone(&self.queue);
@@ -231,7 +240,9 @@ impl Pusher {
         let gone = self.is_gone.then(|| "the endpoint has answered 410, so the queue is paused".to_owned());
         let is_paused = self.flow.has_long_pause(Instant::now());
         let paused = is_paused.then(|| "the endpoint has asked for a long pause with Retry-After".to_owned());
-        let stall = gone.or(self.error.clone().map(|(detail, _)| detail)).or(paused).or(down);
+        let is_throttled = self.runner.charge(Direction::Out, 0) > QUOTA_STALL;
+        let throttled = is_throttled.then(|| "its user has used up the quota bytes_out_per_second".to_owned());
+        let stall = gone.or(self.error.clone().map(|(detail, _)| detail)).or(paused).or(down).or(throttled);
         self.stall.set(&self.node, &self.queue, stall).await;
 
         let status = PushStatus { is_breaker_open, window: self.flow.window, attempts: self.attempts.clone().into() };

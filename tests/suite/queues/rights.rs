@@ -1,9 +1,10 @@
 //! What a worker may do, and with whose rights a queue acts by itself.
 
-use serde_json::json;
+use serde_json::{Value, json};
 use tidegate_tests::endpoint::Endpoint;
+use tidegate_tests::wait;
 
-use super::{NULL, Queue, fill, start};
+use super::{NULL, Queue, fill, produce, start};
 
 /// A right on the queue alone shows no record, key or error.
 #[test]
@@ -43,4 +44,31 @@ fn a_queue_runs_with_the_rights_of_its_creator() {
 
     node.admin.alter("add", "ann", &rights[2..]).unwrap();
     queue.until(&json!({"totals/acknowledged": 1, "stalls": []}));
+}
+
+/// One record uses up a quota for many minutes. The next one follows when the quota is removed.
+#[test]
+fn pushes_and_dead_letters_count_in_the_quotas_of_their_user() {
+    for (status, quota, end) in [(204, "bytes_out_per_second", "acknowledged"), (500, "bytes_in_per_second", "dead")] {
+        let node = start();
+        let user = node.admin.user("ann", &["allow all topic *", "allow all group *"]).unwrap();
+        let endpoint = Endpoint::start(move |_| Some((status, &[]))).unwrap();
+        let settings = json!({"max_deliveries": 1, "push": {"url": endpoint.url()}});
+        Queue::create(&user, "q", &settings);
+        let set_quota = |rate: Value| {
+            node.admin.must("PUT", "/v1/security/quotas", &json!({"principal": "User:ann", "rate": rate})).unwrap()
+        };
+        let queue = Queue::named(&node.admin, "q");
+        let total = format!("totals/{end}");
+
+        set_quota(json!({quota: 100}));
+        produce(&node.admin, &json!([{"value": "x".repeat(100_000)}]));
+        queue.until(&json!({&total: 1}));
+        fill(&node.admin, 1);
+        wait::until("the queue reports the quota", || queue.call("GET", "", &NULL).text().contains(quota));
+        queue.until(&json!({&total: 1}));
+
+        set_quota(json!({}));
+        queue.until(&json!({&total: 2}));
+    }
 }

@@ -16,7 +16,7 @@ use tidegate_model::error::Error;
 use tidegate_model::metadata::image::Topic;
 use tidegate_model::metadata::queue::{QueueDefinition, QueueId};
 use tidegate_model::queues::{Address, DeadLetter, DeadReason, End, Loss, SourceIndex};
-use tidegate_model::security::{Operation, Resource};
+use tidegate_model::security::{Direction, Operation, Resource};
 use tidegate_types::record::Header;
 use tidegate_types::record::schedule::{self, Schedule};
 use tidegate_types::{Encoding, Limits, PartitionIndex, Record, TopicName};
@@ -77,6 +77,11 @@ impl Gateway {
             }
         };
 
+        let runner = self.acting_for(queue);
+        if !runner.charge(Direction::In, 0).is_zero() {
+            return Round { error: Some("its user has used up the quota bytes_in_per_second".to_owned()), ..round };
+        }
+
         let mut copies = Vec::new();
         let mut bytes = 0;
         let mut unreadable = BTreeSet::new();
@@ -102,6 +107,7 @@ impl Gateway {
                 break;
             }
         }
+        runner.charge(Direction::In, bytes as u64);
         let reports = Vec::from_iter(losses.iter().map(|report| self.report_loss(queue, &topic, report)));
 
         let mut written = async |pending: Result<PendingProduce, ProduceError>| {
