@@ -15,6 +15,7 @@ use crate::limits::{LimitKind, Permits};
 const INLINE_BYTES: usize = 256 << 10;
 /// How long work waits for a thread.
 const THREAD_WAIT: Duration = Duration::from_secs(60);
+const DESCRIPTION_WAIT: Duration = Duration::from_secs(30);
 
 /// How much processor time some work takes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,6 +40,17 @@ impl Work {
 }
 
 impl Gateway {
+    /// Waits for the permit to copy the state of a coordinator, such as the offsets of a group. The size of the copy is
+    /// not known before it exists, so the caller keeps the permit until it has built its response.
+    ///
+    /// # Errors
+    /// [`Error::Overloaded`] if it has got none in time.
+    pub async fn description_permit(&self) -> Result<Permits, Error> {
+        let mut permit = Permits::default();
+        Box::pin(permit.wait(self.limit(LimitKind::Descriptions), 1, Instant::now() + DESCRIPTION_WAIT)).await?;
+        Ok(permit)
+    }
+
     /// Runs `job` where it delays no other request.
     ///
     /// # Errors

@@ -57,6 +57,7 @@ kinds! {
     Responses "response_bytes" "bytes of responses under way on the node",
     ResponseFiles "response_files" "open files of responses",
     KafkaResponses "kafka_response_bytes" "responses to Kafka's clients",
+    Descriptions "descriptions" "requests that copy the state of a coordinator",
     PushConnections "push_connections" "connections to the endpoints of queues",
     Pushes "push_bytes" "records that are being pushed",
     Lookups "lookups" "lookups of host names",

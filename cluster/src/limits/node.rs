@@ -28,6 +28,7 @@ fn size_of(kind: LimitKind, limits: &Limits, cores: usize) -> usize {
         Queues => 1 << 30,
         ResponseFiles => limits.response_files,
         PushConnections => limits.push_connections,
+        Descriptions => 8,
         Lookups => 32,
         FileRemovals | Trims => 1,
         Threads => 4 * cores,

@@ -1,10 +1,11 @@
 //! One user takes all that it gets of a pool, and another one still works.
 
-use std::io::Write;
+use std::io::{Read as _, Write};
 
 use serde_json::{Value, json};
 use tidegate_tests::http::{Request, connect, read_answer};
 use tidegate_tests::live::Socket;
+use tidegate_tests::usage::memory_bytes;
 use tidegate_types::GroupId;
 
 use super::{Caller, Guarded, NULL, node_with, shown, until, write};
@@ -167,6 +168,28 @@ fn any_large_response_counts() {
         greedy.call("GET", "/v1/groups/g/offsets", &NULL).unwrap().status
     });
     assert_eq!(statuses, [200, 503]);
+}
+
+/// Each response has 4 MB, and none is read. All 150 requests reach the coordinator at about the same time.
+#[test]
+fn concurrent_descriptions_take_bounded_memory() {
+    let (node, [greedy, _]) = two_users(&["--set", "limit.in.flight.bytes=33554432"]);
+    greedy.must("PUT", "/v1/topics/wide", &json!({"partitions": 1_000})).unwrap();
+    for first in (0..1_000).step_by(100) {
+        let metadata = "m".repeat(4_000);
+        let offset = |index| json!({"topic": "wide", "partition": index, "next_offset": 0, "metadata": metadata});
+        let offsets = Vec::from_iter((first..first + 100).map(offset));
+        greedy.must("PUT", "/v1/groups/g/offsets", &json!({"offsets": offsets})).unwrap();
+    }
+    let peak_mib = || memory_bytes(node.process.id(), "VmHWM").unwrap() >> 20;
+    let before = peak_mib();
+
+    let head = "GET /v1/groups/g/offsets HTTP/1.1\r\nhost: localhost";
+    let request = format!("{head}\r\nauthorization: Bearer {}\r\n\r\n", greedy.token);
+    let mut streams = Vec::from_iter((0..150).map(|_| connect(greedy.address).unwrap()));
+    streams.iter_mut().for_each(|stream| stream.write_all(request.as_bytes()).unwrap());
+    streams.iter_mut().for_each(|stream| stream.read_exact(&mut [0; 12]).unwrap());
+    assert!(peak_mib() - before < 300, "from {before} to {} MiB", peak_mib());
 }
 
 #[test]

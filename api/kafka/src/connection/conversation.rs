@@ -222,6 +222,11 @@ impl<'c> Conversation<'c> {
     }
 
     async fn run_handler(&mut self, context: &Context, request: &Request) -> Result<Body, Closed> {
+        let _permit = if copies_coordinator_state(request.key) {
+            Some(context.gateway.description_permit().await?)
+        } else {
+            None
+        };
         let handled = if request.key == ApiKey::Fetch {
             records::fetch(context, &mut self.fetches, request.decode()?).map(Ok).boxed()
         } else {
@@ -396,34 +401,42 @@ fn is_awaited_by_others(key: ApiKey) -> bool {
     )
 }
 
-/// Whether a request changes nothing, so that it can be handled twice.
-fn is_query(key: ApiKey) -> bool {
+fn copies_coordinator_state(key: ApiKey) -> bool {
     use ApiKey::*;
     matches!(
         key,
-        Metadata
-            | DescribeCluster
-            | DescribeTopicPartitions
-            | FindCoordinator
-            | DescribeGroups
+        DescribeGroups
             | ConsumerGroupDescribe
             | ListGroups
             | OffsetFetch
             | ShareGroupDescribe
             | DescribeShareGroupOffsets
-            | DescribeProducers
             | DescribeTransactions
             | ListTransactions
-            | DescribeConfigs
-            | ListConfigResources
-            | DescribeAcls
-            | ListPartitionReassignments
-            | DescribeLogDirs
-            | DescribeClientQuotas
-            | DescribeUserScramCredentials
-            | ListOffsets
-            | OffsetForLeaderEpoch
     )
+}
+
+/// Whether a request changes nothing, so that it can be handled twice.
+fn is_query(key: ApiKey) -> bool {
+    use ApiKey::*;
+    copies_coordinator_state(key)
+        || matches!(
+            key,
+            Metadata
+                | DescribeCluster
+                | DescribeTopicPartitions
+                | FindCoordinator
+                | DescribeProducers
+                | DescribeConfigs
+                | ListConfigResources
+                | DescribeAcls
+                | ListPartitionReassignments
+                | DescribeLogDirs
+                | DescribeClientQuotas
+                | DescribeUserScramCredentials
+                | ListOffsets
+                | OffsetForLeaderEpoch
+        )
 }
 
 fn header_for(request: &Request) -> ResponseHeader {

@@ -181,7 +181,9 @@ struct GroupLag {
     responses((status = 200, description = "The groups", body = GroupPage))
 )]
 async fn list_groups(state: ApiState, _: Query<NoParameters>) -> Result<Response, ApiError> {
-    let groups = state.gateway()?.list_groups().await?;
+    let gateway = state.gateway()?;
+    let _permit = gateway.description_permit().await?;
+    let groups = gateway.list_groups().await?;
     Ok(JsonBody(GroupPage { items: groups.iter().map(GroupItem::from).collect() }).into_response())
 }
 
@@ -194,6 +196,7 @@ async fn list_groups(state: ApiState, _: Query<NoParameters>) -> Result<Response
 )]
 async fn get_group(state: ApiState, path: GroupPath, _: Query<NoParameters>) -> Result<Response, ApiError> {
     let gateway = state.gateway()?;
+    let _permit = gateway.description_permit().await?;
     let group = gateway.describe_group(&path.group).await?;
     let lag = gateway.group_lag(&group).await;
     Ok(JsonBody(GroupDetail::new(&group, &lag)).into_response())
@@ -208,6 +211,7 @@ async fn get_group(state: ApiState, path: GroupPath, _: Query<NoParameters>) -> 
 )]
 async fn get_group_lag(state: ApiState, path: GroupPath, _: Query<NoParameters>) -> Result<Response, ApiError> {
     let gateway = state.gateway()?;
+    let _permit = gateway.description_permit().await?;
     let group = gateway.describe_group(&path.group).await?;
     let GroupDetail { lag_records, lag_seconds, partitions, .. } =
         GroupDetail::new(&group, &gateway.group_lag(&group).await);

@@ -130,7 +130,9 @@ struct PlannedOffset {
     responses((status = 200, description = "The offsets", body = GroupOffsets))
 )]
 async fn get_group_offsets(state: ApiState, path: GroupPath, _: Query<NoParameters>) -> Result<Response, ApiError> {
-    let offsets = state.gateway()?.export_offsets(&path.group).await?;
+    let gateway = state.gateway()?;
+    let _permit = gateway.description_permit().await?;
+    let offsets = gateway.export_offsets(&path.group).await?;
     let offsets = offsets.into_iter().map(|(at, committed)| CommittedOffset {
         topic: at.topic.to_string(),
         partition: at.partition.get(),

@@ -199,6 +199,7 @@ async fn get_group_stats(
     _: Query<NoParameters>,
 ) -> Result<JsonBody<GroupHistory>, ApiError> {
     let gateway = state.gateway()?;
+    let _permit = gateway.description_permit().await?;
     let group = gateway.describe_group(&path.group).await?;
     Ok(JsonBody(GroupHistory::new(gateway.pace_history(&group))))
 }

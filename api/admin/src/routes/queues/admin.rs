@@ -114,6 +114,7 @@ async fn ensure_queue(
 )]
 async fn get_queue(state: ApiState, path: QueuePath, _: Query<NoParameters>) -> Result<Response, ApiError> {
     let gateway = state.gateway()?;
+    let _permit = gateway.description_permit().await?;
     Ok(JsonBody(QueueDetail::described(gateway, gateway.describe_queue(&path.queue).await?)).into_response())
 }
 
