@@ -27,7 +27,7 @@ pub struct FileRange {
     file: Arc<dyn File>,
     position: u64,
     bytes: u64,
-    /// Whether the file is that of a sealed segment. The log itself does not keep such a file open.
+    /// Whether the file belongs to a sealed segment. The log itself does not keep such a file open.
     is_sealed: bool,
     _guard: Option<Arc<dyn Any + Send + Sync>>,
 }

@@ -99,6 +99,29 @@ def one_partition(partition):
     return struct.pack(">ih4sii", 1, 4, b"load", 1, partition)
 
 
+def varint(number):
+    number = number << 1 ^ number >> 63
+    groups = [number >> shift & 127 for shift in range(0, max(number.bit_length(), 1), 7)]
+    return bytes([group | 128 for group in groups[:-1]] + groups[-1:])
+
+
+def crc32c(data):
+    crc = 0xFFFFFFFF
+    for byte in data:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ 0x82F63B78 * (crc & 1)
+    return crc ^ 0xFFFFFFFF
+
+
+def batch_of(value):
+    """A record batch in Kafka's format, with one record that has no key."""
+    record = bytes(3) + varint(-1) + varint(len(value)) + value + varint(0)
+    now = int(time.time() * 1000)
+    checked = struct.pack(">hiqqqhii", 0, 0, now, now, -1, -1, -1, 1) + varint(len(record)) + record
+    return struct.pack(">qiibI", 0, len(checked) + 9, -1, 2, crc32c(checked)) + checked
+
+
 @dataclass
 class Cluster:
     stack: contextlib.ExitStack
@@ -170,8 +193,7 @@ async def set_up(cluster):
     config = {"retention.bytes": str(32 << 20), "segment.bytes": str(16 << 20), "file.delete.delay.ms": "0"}
     await cluster.call("PUT", "/v1/topics/load", {"partitions": PARTITIONS, "replication_factor": 3, "config": config})
     await cluster.call("PUT", "/v1/topics/small", {"partitions": 3, "replication_factor": 3})
-    await cluster.call("POST", "/v1/topics/load/raw?partition=0", os.urandom(options.record_bytes))
-    cluster.batch = await cluster.call("GET", "/v1/topics/load/partitions/0/batches?offset=0")
+    cluster.batch = batch_of(os.urandom(options.record_bytes))
     await cluster.is_in_sync()
 
 
@@ -305,6 +327,8 @@ async def main(stack):
         await asyncio.sleep(1)
         steps[count] = await measure(cluster, STEP_SECONDS, peaks)
         print(f"{count} producers: {steps[count]}", flush=True)
+        if cluster.refusals and len(steps) == 1:
+            sys.exit(f"produces fail without any overload: {dict(cluster.refusals)}")
     peak = max(step.per_cpu_second() for step in steps.values())
     fastest = max(step.megabytes / step.seconds for step in steps.values())
     saturating = next(count for count, step in steps.items() if step.megabytes / step.seconds >= 0.95 * fastest)

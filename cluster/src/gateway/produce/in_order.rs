@@ -214,7 +214,7 @@ fn check(sent: &SentBatch, rules: &TopicRules<'_>, image: &MetadataImage) -> Res
 }
 
 fn only_batch(bytes: &Bytes, rules: &TopicRules<'_>) -> Result<StoredBatch, BatchError> {
-    // The size comes first, because a length beyond that of any log would be reported as damage.
+    // The size comes first, because the parser reports a very large length as damage.
     if bytes.len() > rules.batch_bytes_max {
         return Err(BatchError::TooLarge { actual: bytes.len(), limit: rules.batch_bytes_max });
     }
