@@ -208,6 +208,9 @@ bench/replicas: node ## Measure one replica against three, and forwarded request
 bench/overload: node ## Overload three nodes with producers, slow readers and a hanging endpoint, and restart one (ARGS="--seconds 300 --factor 5")
 	@ulimit -n hard; exec tests/benches/scripts/overload.py $(BIN)/tidegate $(ARGS)
 
+bench/failover: node ## Measure a failover while 5,000 partitions are created or deleted (ARGS="--rounds 5 --kill-controller")
+	@exec tests/benches/scripts/failover.py $(BIN)/tidegate $(ARGS)
+
 bench/rebalance: node ## Measure produces while three nodes become five, and three again (ARGS="--rounds 3 --throttle 32MiB")
 	@exec tests/benches/scripts/rebalance.py $(BIN)/tidegate $(ARGS)
 

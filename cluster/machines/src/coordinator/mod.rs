@@ -6,14 +6,17 @@
 //! | [`message`] | calls and replies as JSON |
 //! | [`batches`] | the records of a machine as batches, and back |
 //! | [`producers`] | the transactions that are open in a machine's partition |
+//! | [`state_limit`] | the limit on a machine's state |
 //! | [`wire`] | Kafka's encoding of the fields of records |
 
 pub mod batches;
 mod machine;
 mod message;
 mod producers;
+mod state_limit;
 pub mod wire;
 
 pub use self::machine::{Answer, BatchKind, InternalTopic, StateMachine, Step};
 pub use self::message::Message;
 pub use self::producers::Producers;
+pub use self::state_limit::StateLimit;

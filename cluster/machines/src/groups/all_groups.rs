@@ -13,21 +13,24 @@ use tokio::time::Instant;
 
 use super::barrier::{Waiting, millis};
 use super::cursor::CursorPosition;
-use super::holdings::Holdings;
 use super::log_record::{GroupRecord, LogEntry};
 use super::member_state::{MemberState, MemberTimeout, OwnedPartition, Position, ResumeAt};
 use super::membership::{GroupChange, MemberEpoch};
 use super::state::{Group, GroupSubscription, Ownership, has, partitions};
-use crate::coordinator::Producers;
+use crate::coordinator::{Producers, StateLimit};
 
 pub(super) type Step = crate::coordinator::Step<LogEntry>;
+
+/// The estimated bytes of a coordinator's groups. One user gets only an eighth, because a node can have all 50
+/// coordinators.
+pub type GroupMemory = StateLimit<{ 256 << 20 }, { 32 << 20 }>;
 
 /// The groups, as if all records of the current [`Step`] were written.
 #[derive(Debug, Default)]
 pub struct GroupCoordinator {
     pub(super) groups: BTreeMap<GroupId, Group>,
     sessions: HashMap<(GroupId, MemberId), MemberSession>,
-    pub(super) holdings: Holdings,
+    pub(super) memory: GroupMemory,
     pub(super) producers: Producers,
     pub(super) image: Arc<MetadataImage>,
     names: HashMap<TopicId, TopicName>,
@@ -85,7 +88,7 @@ impl GroupCoordinator {
     /// Ends a replay. The time limit of each member begins anew.
     pub fn begin(&mut self, image: Arc<MetadataImage>, step: &mut Step) {
         self.groups.retain(|_, group| !group.is_deleted());
-        self.groups.values().for_each(|group| self.holdings.add(group.principal.as_ref(), group.bytes()));
+        self.groups.values().for_each(|group| self.memory.add(group.principal.as_ref(), group.bytes()));
         self.next_cleaning = Some(step.now);
         self.begin_barriers(step);
         self.begin_sessions(step.now);
@@ -390,8 +393,8 @@ impl GroupCoordinator {
         let bytes_before = group.bytes();
         let result = change(&mut GroupChange { group, records: &mut records });
         if group.bytes() != bytes_before || group.principal != owner_before {
-            self.holdings.remove(owner_before.as_ref(), bytes_before);
-            self.holdings.add(group.principal.as_ref(), group.bytes());
+            self.memory.remove(owner_before.as_ref(), bytes_before);
+            self.memory.add(group.principal.as_ref(), group.bytes());
         }
 
         for record in &records {

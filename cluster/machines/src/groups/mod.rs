@@ -14,7 +14,7 @@
 //! | [`kafka`], [`kafka_calls`] | Kafka's clients as members; their calls |
 //! | [`barrier`] | groups in which a classic member assigns |
 //! | [`kafka_offsets`] | the offsets of Kafka's clients |
-//! | [`owners`], [`holdings`] | the user for whom a group counts, and its limit |
+//! | [`owners`] | the user for whom a group counts, and its limit |
 //! | [`admin`] | looking at groups, and changing offsets from outside |
 //! | [`cursor`] | a member's positions, which the client keeps |
 //! | [`log_record`] | the records in the log |
@@ -28,7 +28,6 @@ mod awaited;
 mod barrier;
 mod calls;
 mod cursor;
-mod holdings;
 mod kafka;
 mod kafka_calls;
 mod kafka_offsets;
@@ -43,12 +42,11 @@ mod state;
 mod transactions;
 
 pub use self::admin::{GroupDescription, GroupState, GroupSummary, MemberDescription, OffsetCommit};
-pub use self::all_groups::GroupCoordinator;
+pub use self::all_groups::{GroupCoordinator, GroupMemory};
 pub use self::barrier::consumer_protocol::ConsumerSubscription;
 pub use self::calls::{GroupCall, GroupReply, Progress};
 pub use self::cursor::CursorPosition;
 pub use self::cursor::GroupCursor;
-pub use self::holdings::Holdings;
 pub use self::kafka_calls::{
     AssignedTopic, ClassicJoin, ClassicJoined, ClassicMember, ClassicProtocol, ClassicSync, ClassicSynced,
     ConsumerDescription, ConsumerHeartbeat, ConsumerState, GenerationMember, JoinOutcome, KafkaGroup,

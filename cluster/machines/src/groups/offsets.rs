@@ -34,7 +34,7 @@ impl GroupCoordinator {
     /// as 0.
     pub(super) fn complete_offsets(&mut self, step: &mut Step, id: &GroupId) {
         let owner = self.groups.get(id).and_then(|group| group.principal.as_ref());
-        if self.holdings.has_room(owner, 1, owner.is_some()) {
+        if self.memory.has_room(owner, 1, owner.is_some()) {
             let image = Arc::clone(&self.image);
             let wall = step.wall;
             self.change(id, step, |change| change.complete_topics(&image, wall));

@@ -91,7 +91,7 @@ impl GroupCoordinator {
 
         let is_shared = growth.caller.is_some();
         let more = growth.bytes + if group.is_deleted() { GROUP_BYTES } else { 0 };
-        if !self.holdings.has_room(owner.as_ref(), more, is_shared) {
+        if !self.memory.has_room(owner.as_ref(), more, is_shared) {
             let what =
                 if is_shared { "the group owner's share of group_bytes" } else { "members and offsets of groups" };
             return Err(Error::Overloaded { what });

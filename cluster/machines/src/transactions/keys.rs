@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use tidegate_model::error::Error;
 use tidegate_model::security::principal::Principal;
-use tidegate_model::share::share;
 use tidegate_types::topic_config::Durability;
 use tidegate_types::{ProducerEpoch, Timestamp, TransactionId};
 use tokio::time::Instant;
 
 use super::calls::{Ended, RequestKey};
 use super::state::age;
+use crate::coordinator::StateLimit;
 
 /// How long a request can be repeated. The log keeps its decision for longer.
 pub const WINDOW: Duration = Duration::from_secs(600);
@@ -27,6 +27,7 @@ pub(super) struct Keys {
     commits: BTreeMap<i64, Commit>,
     /// The oldest key of each owner comes first.
     owners: BTreeMap<Option<Principal>, VecDeque<Expiry>>,
+    limit: StateLimit<KEYS_MAX>,
     /// The time that the replayed records span, and the time since the replay.
     elapsed: Duration,
     last_record_at: Option<Timestamp>,
@@ -75,9 +76,7 @@ impl Keys {
     /// # Errors
     /// [`Error::Overloaded`].
     pub(super) fn check_room(&self, owner: Option<&Principal>) -> Result<(), Error> {
-        let free = KEYS_MAX.saturating_sub(self.commits.len());
-        let held = self.owners.get(&owner.cloned()).map_or(0, VecDeque::len);
-        let has_room = if owner.is_some() { held < share(held, free) } else { free > 0 };
+        let has_room = self.limit.has_room(owner, 1, owner.is_some());
         if has_room { Ok(()) } else { Err(Error::Overloaded { what: "the caller's idempotency keys of transactions" }) }
     }
 
@@ -88,6 +87,7 @@ impl Keys {
 
         let commit = Commit { content: key.content, begun_at, producer_id, epoch, is_visible, durability, until };
         self.commits.insert(key.id, commit);
+        self.limit.add(ended.owner.as_ref(), 1);
         self.owners.entry(ended.owner.clone()).or_default().push_back(Expiry { key: key.id, until });
     }
 
@@ -111,8 +111,9 @@ impl Keys {
             return;
         }
 
-        self.owners.retain(|_, queue| {
+        self.owners.retain(|owner, queue| {
             while let Some(Expiry { key, until }) = queue.pop_front_if(|oldest| oldest.until <= second) {
+                self.limit.remove(owner.as_ref(), 1);
                 // The log has a key twice if it was used again after its window.
                 if self.commits.get(&key).is_some_and(|commit| commit.until == until) {
                     self.commits.remove(&key);

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tidegate_model::error::Error;
 use tidegate_model::security::principal::Principal;
-use tidegate_model::share::share;
 use tidegate_types::{PartitionIndex, ProducerEpoch, TransactionalId};
 use tokio::time::Instant;
 
 use super::calls::OwnerUsage;
 use super::state::{ENTRY_BYTES, Holder, Producer};
+use crate::coordinator::StateLimit;
 
 /// The memory for the names and the unfinished transactions of one coordinator.
 const BYTES_MAX: usize = 8 << 20;
@@ -26,14 +26,25 @@ pub(super) struct Producers {
     by_key: BTreeMap<i64, TransactionalId>,
     deadlines: BTreeSet<(Instant, TransactionalId)>,
     free_slots: BTreeSet<TransactionalId>,
-    owners: BTreeMap<Principal, Holding>,
-    bytes: usize,
+    memory: StateLimit<BYTES_MAX>,
+    long_transactions: StateLimit<{ usize::MAX }, LONG_MAX>,
 }
 
-#[derive(Debug, Clone, Copy, Default)]
-struct Holding {
+/// What a name or an unfinished transaction counts for its owner.
+struct Charge<'p> {
+    owner: Option<&'p Principal>,
     bytes: usize,
-    long_transactions: usize,
+    is_long: bool,
+}
+
+fn charges(producer: &Producer) -> impl Iterator<Item = Charge<'_>> {
+    let name = Charge { owner: producer.owner.as_ref(), bytes: ENTRY_BYTES, is_long: false };
+    let transaction = producer.unfinished().map(|transaction| Charge {
+        owner: transaction.owner.as_ref(),
+        bytes: transaction.bytes(),
+        is_long: !transaction.id.is_single_request,
+    });
+    (producer.holder != Holder::Slot).then_some(name).into_iter().chain(transaction)
 }
 
 impl Producers {
@@ -79,7 +90,10 @@ impl Producers {
         if producer.holder == Holder::Slot && producer.unfinished().is_none() {
             self.free_slots.insert(name.clone());
         }
-        self.count(&producer, usize::saturating_add);
+        for Charge { owner, bytes, is_long } in charges(&producer) {
+            self.memory.add(owner, bytes);
+            self.long_transactions.add(owner, is_long.into());
+        }
         self.by_name.insert(name.clone(), producer);
     }
 
@@ -95,7 +109,10 @@ impl Producers {
             }
         }
         self.free_slots.remove(name);
-        self.count(&producer, usize::saturating_sub);
+        for Charge { owner, bytes, is_long } in charges(&producer) {
+            self.memory.remove(owner, bytes);
+            self.long_transactions.remove(owner, is_long.into());
+        }
         Some(producer)
     }
 
@@ -107,45 +124,26 @@ impl Producers {
         }
     }
 
-    /// Adds or subtracts what a producer holds.
-    fn count(&mut self, producer: &Producer, apply: fn(usize, usize) -> usize) {
-        let name = (producer.holder != Holder::Slot).then_some((&producer.owner, ENTRY_BYTES, false));
-        let transaction = producer.unfinished().map(|it| (&it.owner, it.bytes(), !it.id.is_single_request));
-        for (owner, bytes, is_long) in name.into_iter().chain(transaction) {
-            self.bytes = apply(self.bytes, bytes);
-            let Some(owner) = owner else { continue };
-
-            let holding = self.owners.entry(owner.clone()).or_default();
-            holding.bytes = apply(holding.bytes, bytes);
-            holding.long_transactions = apply(holding.long_transactions, is_long.into());
-            if holding.bytes == 0 {
-                self.owners.remove(owner);
-            }
-        }
-    }
-
     /// Checks that an owner can hold `bytes` more, and with `is_long` another long transaction.
     ///
     /// # Errors
     /// [`Error::Overloaded`].
     pub(super) fn check_room(&self, owner: Option<&Principal>, bytes: usize, is_long: bool) -> Result<(), Error> {
-        let free = BYTES_MAX.saturating_sub(self.bytes);
-        let what = match owner.map(|owner| self.owners.get(owner).copied().unwrap_or_default()) {
-            None if bytes > free => "names and open transactions",
-            Some(held) if held.bytes + bytes > share(held.bytes, free) => "the caller's share of transaction_bytes",
-            Some(held) if is_long && held.long_transactions >= LONG_MAX => "the caller's open transactions",
-            _ => return Ok(()),
-        };
-        Err(Error::Overloaded { what })
+        let is_shared = owner.is_some();
+        if !self.memory.has_room(owner, bytes, is_shared) {
+            let what = if is_shared { "the caller's share of transaction_bytes" } else { "names and open transactions" };
+            return Err(Error::Overloaded { what });
+        }
+        if !self.long_transactions.has_room(owner, is_long.into(), is_shared) {
+            return Err(Error::Overloaded { what: "the caller's open transactions" });
+        }
+        Ok(())
     }
 
     pub(super) fn usage(&self) -> Vec<OwnerUsage> {
-        let free = BYTES_MAX.saturating_sub(self.bytes);
-        let usage = |(owner, held): (&Principal, &Holding)| OwnerUsage {
-            owner: owner.clone(),
-            used: held.bytes,
-            limit: share(held.bytes, free),
+        let usage = |(owner, used): (Option<&Principal>, usize)| {
+            Some(OwnerUsage { owner: owner?.clone(), used, limit: self.memory.limit(used, true) })
         };
-        self.owners.iter().map(usage).collect()
+        self.memory.owners().filter_map(usage).collect()
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use tidegate_machines::groups::Holdings;
+use tidegate_machines::groups::GroupMemory;
 use tidegate_machines::transactions::{Call, OwnerUsage, Reply};
 use tidegate_model::error::Error;
 use tidegate_model::security::principal::Principal;
@@ -77,15 +77,15 @@ impl Gateway {
         let is_shared = self.owner().is_some();
         let mut all = Vec::new();
         for groups in self.groups_by_coordinator().await? {
-            let mut holdings = Holdings::default();
-            groups.iter().for_each(|group| holdings.add(group.owner.as_ref(), group.bytes));
+            let mut memory = GroupMemory::default();
+            groups.iter().for_each(|group| memory.add(group.owner.as_ref(), group.bytes));
 
-            for (owner, used) in holdings.owners() {
+            for (owner, used) in memory.owners() {
                 all.push(Usage {
-                    owner: owner.clone(),
+                    owner: owner.cloned().unwrap_or(Principal::ANONYMOUS),
                     pool: "group_bytes",
                     used,
-                    limit: holdings.limit(used, is_shared),
+                    limit: memory.limit(used, is_shared),
                 });
             }
         }

@@ -109,6 +109,6 @@ fn the_first_member_decides_the_owner() {
     let mut next = GroupCoordinator::default();
     super::plain(&log).for_each(|(group, record)| next.apply(group.clone(), record, log.wall));
     next.begin(image(1), &mut step());
-    assert_eq!(next.holdings, coordinator.holdings);
-    assert_eq!(next.holdings.owners().count(), 2);
+    assert_eq!(next.memory, coordinator.memory);
+    assert_eq!(next.memory.owners().count(), 2);
 }

@@ -261,7 +261,7 @@ impl Model {
             assert!(read.insert(*partition), "two members read {partition}: {:?}", self.running);
         }
 
-        let counted: usize = self.simulation.coordinator.holdings.owners().map(|(_, bytes)| bytes).sum();
+        let counted: usize = self.simulation.coordinator.memory.owners().map(|(_, bytes)| bytes).sum();
         assert_eq!(counted, self.simulation.coordinator.list().iter().map(|group| group.bytes).sum::<usize>());
     }
 

@@ -156,7 +156,7 @@ impl Host {
         let image = Arc::clone(&self.image);
         self.step(|groups, step| groups.begin(image, step));
         assert_eq!(self.coordinator.groups, before.groups);
-        assert_eq!(self.coordinator.holdings, before.holdings);
+        assert_eq!(self.coordinator.memory, before.memory);
         assert_eq!(self.coordinator.producers.open, before.producers.open);
     }
 }

@@ -1,0 +1,76 @@
+//! The limit on a coordinator's state, and each user's part of it.
+//!
+//! Users share it by the same rule as the limits of a node. It has no permits and no waiters, because a coordinator
+//! rebuilds its state from the log and rejects a request that does not fit.
+
+use std::collections::BTreeMap;
+
+use tidegate_model::security::principal::Principal;
+use tidegate_model::share::share;
+
+/// Allows `SIZE` bytes or items in total, and at most `OWNER_MAX` for one user.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct StateLimit<const SIZE: usize, const OWNER_MAX: usize = SIZE> {
+    by_owner: BTreeMap<Option<Principal>, usize>,
+    /// A user can exceed `OWNER_MAX`, for example when the topics of its groups get more partitions. The excess is not
+    /// counted here, so that it blocks no other user.
+    total: usize,
+}
+
+impl<const SIZE: usize, const OWNER_MAX: usize> StateLimit<SIZE, OWNER_MAX> {
+    /// Counts `amount` even if it does not fit, because a replay cannot reject a record.
+    pub fn add(&mut self, owner: Option<&Principal>, amount: usize) {
+        self.set(owner, self.used_by(owner) + amount);
+    }
+
+    pub(crate) fn remove(&mut self, owner: Option<&Principal>, amount: usize) {
+        self.set(owner, self.used_by(owner) - amount);
+    }
+
+    /// Each owner with the amount that it uses.
+    pub fn owners(&self) -> impl Iterator<Item = (Option<&Principal>, usize)> {
+        self.by_owner.iter().map(|(owner, used)| (owner.as_ref(), *used))
+    }
+
+    /// The most that an owner may have if it has `used` now. Unless the limit `is_shared` by users, that includes all
+    /// that is free.
+    pub fn limit(&self, used: usize, is_shared: bool) -> usize {
+        let free = SIZE.saturating_sub(self.total);
+        if is_shared { share(used, free).min(OWNER_MAX) } else { used.saturating_add(free) }
+    }
+
+    /// Whether an owner may add `more`. A change that adds nothing is always allowed.
+    pub(crate) fn has_room(&self, owner: Option<&Principal>, more: usize, is_shared: bool) -> bool {
+        let used = self.used_by(owner);
+        more == 0 || used + more <= self.limit(used, is_shared)
+    }
+
+    fn used_by(&self, owner: Option<&Principal>) -> usize {
+        self.by_owner.get(&owner.cloned()).copied().unwrap_or(0)
+    }
+
+    fn set(&mut self, owner: Option<&Principal>, used: usize) {
+        let before = match used {
+            0 => self.by_owner.remove(&owner.cloned()),
+            _ => self.by_owner.insert(owner.cloned(), used),
+        };
+
+        let counted_max = if owner.is_some() { OWNER_MAX } else { usize::MAX };
+        self.total = self.total - before.unwrap_or(0).min(counted_max) + used.min(counted_max);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_owner_beyond_its_limit_blocks_only_itself() {
+        let mut limit = StateLimit::<64, 8>::default();
+        limit.add(Principal::user("a").as_ref(), 64);
+        assert_eq!(["a", "b"].map(|name| limit.has_room(Principal::user(name).as_ref(), 1, true)), [false, true]);
+
+        limit.remove(Principal::user("a").as_ref(), 64);
+        assert_eq!(limit, StateLimit::default());
+    }
+}
