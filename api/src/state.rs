@@ -138,7 +138,7 @@ impl ApiState {
     pub fn new(config: ApiConfig) -> Self {
         Self {
             inner: Arc::new(Inner {
-                connections: Limit::new(LimitKind::Connections, config.limits.connections),
+                connections: Limit::new(LimitKind::Connections, config.limits.connections).with_metrics(),
                 config,
                 gateway: OnceLock::new(),
                 waits_for: Mutex::default(),

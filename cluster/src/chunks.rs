@@ -25,7 +25,7 @@ pub(crate) struct Chunk {
     pub(crate) offsets: Range<Offset>,
     batches: Vec<Records>,
     places: Vec<Place>,
-    bytes: usize,
+    pub(crate) bytes: usize,
 }
 
 #[derive(Debug)]

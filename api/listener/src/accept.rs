@@ -137,7 +137,7 @@ pub async fn run<F: Future<Output = ()> + Send + 'static>(
     let acceptor = Acceptor {
         serve,
         refusal: config.refusal,
-        refusing: Limit::new(LimitKind::RefusedConnections, REFUSING_MAX),
+        refusing: Limit::new(LimitKind::RefusedConnections, REFUSING_MAX).with_metrics(),
         slots: config.connections.clone(),
         ended: Arc::new(Notify::new()),
         tracker: TaskTracker::new(),

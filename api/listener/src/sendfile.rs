@@ -13,7 +13,7 @@ use metrics::Counter;
 use rustix::fs::sendfile;
 use rustix::io::Errno;
 use tidegate_cluster::FileRange;
-use tidegate_model::tasks::{Running, run_blocking};
+use tidegate_model::tasks::{Running, run_read};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
@@ -89,7 +89,7 @@ impl FileSender {
         }
         let load = || {
             let range = range.clone();
-            run_blocking(move || range.load())
+            run_read(move || range.load())
         };
         let loaded = ready!(Pin::new(self.loading.get_or_insert_with(load)).poll(context));
         self.loading = None;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use regex::bytes::{Regex, RegexBuilder};
-use tidegate_cluster::Gateway;
 use tidegate_cluster::expression::{Expression, TooExpensive};
+use tidegate_cluster::{Gateway, Limit, LimitKind, Permit};
 use tidegate_types::record::schedule::Schedule;
 use tidegate_types::time::SystemClock;
 use tidegate_types::{Clock as _, PartitionIndex, Record};
@@ -117,6 +117,7 @@ pub(crate) struct Filter {
     expression: Option<Expression>,
     /// The clock by which expired records are left out.
     clock: Option<SystemClock>,
+    permit: Permit,
 }
 
 impl FilterFields {
@@ -125,14 +126,19 @@ impl FilterFields {
     /// # Errors
     /// As [`FilterFields::compile_with`].
     pub(crate) fn compile(self, caller: &Gateway, place: char) -> Result<Option<Arc<Filter>>, ApiError> {
-        self.compile_with(caller.read_filter().as_deref(), place)
+        self.compile_with(caller.read_filter().as_deref(), caller.limit(LimitKind::Filters), place)
     }
 
     /// The filter; `None` without conditions. `place` begins the pointers of errors: `?` for a query, `/` for JSON.
     ///
     /// # Errors
-    /// 422 `validation-failed`.
-    pub(crate) fn compile_with(self, of_token: Option<&str>, place: char) -> Result<Option<Arc<Filter>>, ApiError> {
+    /// 422 `validation-failed`; 503 `overloaded` if the filter does not fit in `memory`.
+    pub(crate) fn compile_with(
+        self,
+        of_token: Option<&str>,
+        memory: &Limit,
+        place: char,
+    ) -> Result<Option<Arc<Filter>>, ApiError> {
         let Self { key, key_prefix, contains, header, filter, skip_expired } = self;
         let split = |text: &String| text.split_once(':').map(|(name, value)| (name.to_owned(), value.to_owned()));
         let headers: Option<Vec<_>> = header.iter().flatten().map(split).collect();
@@ -154,8 +160,19 @@ impl FilterFields {
         let is_empty =
             key.is_none() && key_prefix.is_none() && text.is_none() && headers.is_empty() && expression.is_none();
         let clock = (skip_expired == Some(true)).then(SystemClock::new);
-        Ok((!is_empty || clock.is_some() || of_token.is_some())
-            .then(|| Arc::new(Filter { of_token, key, key_prefix, text, headers, expression, clock })))
+        if is_empty && clock.is_none() && of_token.is_none() {
+            return Ok(None);
+        }
+
+        let permit = memory.empty_permit();
+        let mut filter = Filter { of_token, key, key_prefix, text, headers, expression, clock, permit };
+        filter.permit.grow(filter.memory())?;
+        Ok(Some(Arc::new(filter)))
+    }
+
+    #[cfg(test)]
+    pub(crate) fn compile_unlimited(self) -> Result<Option<Arc<Filter>>, ApiError> {
+        self.compile_with(None, &Limit::new(LimitKind::Filters, usize::MAX), '?')
     }
 }
 
@@ -172,7 +189,7 @@ impl Filter {
     }
 
     /// An estimate of the filter's memory in bytes.
-    pub(crate) fn memory(&self) -> usize {
+    fn memory(&self) -> usize {
         let texts =
             self.headers.iter().flat_map(|(name, value)| [name, value]).chain(&self.key).chain(&self.key_prefix);
         texts.map(String::len).sum::<usize>()

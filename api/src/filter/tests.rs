@@ -40,11 +40,7 @@ fn expressions_select_records() {
         ("value.total", None),
         ("value.total / 0 == 1", None),
     ] {
-        assert_eq!(
-            result(&expression(source).compile_with(None, '?').unwrap().unwrap(), ORDER),
-            Ok(expected),
-            "{source}"
-        );
+        assert_eq!(result(&expression(source).compile_unlimited().unwrap().unwrap(), ORDER), Ok(expected), "{source}");
     }
 }
 
@@ -65,7 +61,7 @@ fn conditions_are_combined() {
             ..FilterFields::default()
         };
         assert_eq!(
-            result(&fields.compile_with(None, '?').unwrap().unwrap(), "1"),
+            result(&fields.compile_unlimited().unwrap().unwrap(), "1"),
             Ok(Some(expected)),
             "{key} {prefix} {headers:?}"
         );
@@ -78,7 +74,7 @@ fn mistakes_are_refused() {
     let deep = "1+".repeat(70) + "1";
     let long = format!("key == '{}'", "x".repeat(2_000));
     let folded = r"key.matches(r'(?i)[\w-]+@[\w-]+') || text.matches(r'(?i:\pL)')";
-    assert!(expression(&folded.replace("(?i)", "")).compile_with(None, '?').is_ok());
+    assert!(expression(&folded.replace("(?i)", "")).compile_unlimited().is_ok());
     for source in [
         "",
         "value >",
@@ -91,7 +87,7 @@ fn mistakes_are_refused() {
         &deep,
         &long,
     ] {
-        assert!(expression(source).compile_with(None, '?').is_err(), "{source}");
+        assert!(expression(source).compile_unlimited().is_err(), "{source}");
     }
 }
 
@@ -99,10 +95,10 @@ fn mistakes_are_refused() {
 /// limit.
 #[test]
 fn the_cost_is_limited() {
-    let filter = expression("value.all(a, value.all(b, a + b >= 0)) || true").compile_with(None, '?').unwrap().unwrap();
+    let filter = expression("value.all(a, value.all(b, a + b >= 0)) || true").compile_unlimited().unwrap().unwrap();
     assert_eq!(result(&filter, &format!("{:?}", [1; 3_000])), Err(TooExpensive(Offset::new(5).unwrap())));
     assert_eq!(result(&filter, "[1]"), Ok(Some(true)));
-    let sums = expression(&format!("size(value{}) > 0", "+[1]".repeat(10))).compile_with(None, '?').unwrap().unwrap();
+    let sums = expression(&format!("size(value{}) > 0", "+[1]".repeat(10))).compile_unlimited().unwrap().unwrap();
     assert_eq!(result(&sums, &format!("{:?}", vec![1; 1_000_000])), Err(TooExpensive(Offset::new(5).unwrap())));
 }
 
@@ -118,7 +114,7 @@ fn the_limits_are_exact() {
         ("size(value.filter(i, i == 1)) > 0", list(50_000), list(150_000)),
         (&format!("![text].exists(a, {doubling})"), text(1_000), text(3_000)),
     ] {
-        let filter = expression(source).compile_with(None, '?').unwrap().unwrap();
+        let filter = expression(source).compile_unlimited().unwrap().unwrap();
         assert_eq!(
             [result(&filter, &cheap).ok(), result(&filter, &expensive).ok()],
             [Some(Some(true)), None],
@@ -132,14 +128,14 @@ fn the_limits_are_exact() {
 fn a_loop_visits_the_keys_of_a_map_in_their_order() {
     for keys in ["value.map(name, name)", "[] + value"] {
         let source = format!("{keys} == ['city', 'id', 'items', 'rate', 'total']");
-        assert_eq!(result(&expression(&source).compile_with(None, '?').unwrap().unwrap(), ORDER), Ok(Some(true)));
+        assert_eq!(result(&expression(&source).compile_unlimited().unwrap().unwrap(), ORDER), Ok(Some(true)));
     }
 }
 
 #[test]
 fn an_index_is_an_integer() {
     for (index, expected) in [("1", Some(true)), ("1u", Some(true)), ("1.0", Some(true)), ("0.5", None)] {
-        let filter = expression(&format!("value[{index}] == 8")).compile_with(None, '?').unwrap().unwrap();
+        let filter = expression(&format!("value[{index}] == 8")).compile_unlimited().unwrap().unwrap();
         assert_eq!(result(&filter, "[7, 8]"), Ok(expected), "{index}");
     }
 }
@@ -148,7 +144,7 @@ proptest! {
     /// Any text is refused or evaluated.
     #[test]
     fn any_text_has_an_outcome(source in r"(value|key|size|\.total|\.all\(x,|[-+*/%!<?:,.()\[\]{}'0-9é ]|==|&&){0,12}") {
-        if let Ok(Some(filter)) = expression(&source).compile_with(None, '?') {
+        if let Ok(Some(filter)) = expression(&source).compile_unlimited() {
             prop_assert!(result(&filter, ORDER).is_ok());
         }
     }
@@ -193,7 +189,7 @@ fn named_fields_and_needed_texts_change_no_match() {
     ];
     for source in sources {
         let selected = |name| {
-            let filter = expression(&source.replace('$', name)).compile_with(None, '?').unwrap().unwrap();
+            let filter = expression(&source.replace('$', name)).compile_unlimited().unwrap().unwrap();
             Vec::from_iter(values.into_iter().filter(|value| result(&filter, value) == Ok(Some(true))))
         };
         let expected = selected("[value][0]");
@@ -201,6 +197,6 @@ fn named_fields_and_needed_texts_change_no_match() {
         assert_eq!(selected("value"), expected, "{source}");
     }
 
-    let misspelt = expression("value.town == 'Bern'").compile_with(None, '?').unwrap().unwrap();
+    let misspelt = expression("value.town == 'Bern'").compile_unlimited().unwrap().unwrap();
     assert_eq!(result(&misspelt, ORDER), Ok(None));
 }

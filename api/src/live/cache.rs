@@ -135,7 +135,9 @@ impl Source {
     async fn encode(self: &Arc<Self>, gateway: &Gateway, start: Offset) -> Result<Option<Arc<Chunk>>, ApiError> {
         // First, so that the slot is also removed if it stays empty.
         self.cache.charge(self, start, SLOT_BYTES);
-        let Some((batches, next)) = self.log.read(start, READ_BYTES).await? else { return Ok(None) };
+        let Some((batches, next)) = self.log.read(start, READ_BYTES, gateway.response_memory()).await? else {
+            return Ok(None);
+        };
         let end = self.selection.only.as_ref().map_or(next, |only| next.min(only.end));
         let is_expensive = self.selection.filter.as_ref().is_some_and(|filter| filter.is_expensive());
         let work = if is_expensive { Work::Unpacking } else { Work::on_batches(&batches) };

@@ -296,7 +296,7 @@ mod tests {
                 (0..log.len()).map(|n| (Encoding::Json, key(n), Some(values[n].as_bytes()), &[][..])).collect();
             let values_format = ValueFormat { shape: ValueShape::Auto, json_depth: 9 };
             let format = if is_binary { Format::Batches } else { Format::Line(values_format) };
-            let filter = FilterFields { key: Some("k".to_owned()), ..FilterFields::default() }.compile_with(None, '/').unwrap();
+            let filter = FilterFields { key: Some("k".to_owned()), ..FilterFields::default() }.compile_unlimited().unwrap();
             let selection = Selection { format, filter, only: None };
             let end = Offset::new(log.len() as u64).unwrap();
             let memory = Limit::new(LimitKind::Requests, usize::MAX);

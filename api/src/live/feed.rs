@@ -76,7 +76,6 @@ pub(crate) struct Feed {
     /// The bytes that records can take in a frame.
     room: u64,
     memory: Permit,
-    _filter_memory: Permit,
     open: Gauge,
 }
 
@@ -117,22 +116,10 @@ impl Feed {
     fn new(reader: Reader, origin: Origin, framing: Framing) -> Result<Self, ApiError> {
         let caller = &reader.options.gateway;
         let memory = caller.limit(LimitKind::Subscriptions).admit(0)?;
-        let filter_memory = caller
-            .limit(LimitKind::Filters)
-            .admit(reader.options.filter.as_ref().map_or(0, |filter| filter.memory()))?;
 
         let open = metrics::gauge!("tidegate_live_subscriptions");
         open.increment(1.0);
-        let mut feed = Self {
-            reader,
-            origin,
-            restore_gaps: RestoreGaps::default(),
-            framing,
-            room: 0,
-            memory,
-            _filter_memory: filter_memory,
-            open,
-        };
+        let mut feed = Self { reader, origin, restore_gaps: RestoreGaps::default(), framing, room: 0, memory, open };
         feed.make_room()?;
         Ok(feed)
     }

@@ -11,6 +11,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use http_body::Body as _;
 use http_body_util::BodyExt;
+use tidegate_cluster::{Gateway, LimitKind};
 use tidegate_model::tasks::run_blocking;
 
 use crate::request::ContentCoding;
@@ -28,7 +29,11 @@ pub(super) fn applies_to(response: &Response) -> bool {
 }
 
 /// Compresses a response that [`applies_to`] accepts with `coding`, if that makes it shorter.
-pub(super) async fn response(mut response: Response, coding: Option<ContentCoding>) -> Response {
+pub(super) async fn response(
+    mut response: Response,
+    coding: Option<ContentCoding>,
+    caller: Option<&Gateway>,
+) -> Response {
     response.headers_mut().append(VARY, HeaderValue::from_static("accept-encoding"));
     let Some(coding) = coding else {
         return response;
@@ -40,7 +45,7 @@ pub(super) async fn response(mut response: Response, coding: Option<ContentCodin
         // without compression.
         Err(error) => return Response::from_parts(parts, Body::new(http_body_util::StreamBody::new(failing(error)))),
     };
-    match compress_on_thread(coding, plain.clone()).await {
+    match compress_on_thread(coding, plain.clone(), caller).await {
         Some(compressed) if compressed.len() < plain.len() => {
             parts.headers.remove(CONTENT_LENGTH);
             parts.headers.insert(CONTENT_ENCODING, coding.header_value());
@@ -85,11 +90,18 @@ fn weaken_etag(headers: &mut HeaderMap) {
     }
 }
 
-async fn compress_on_thread(coding: ContentCoding, plain: Bytes) -> Option<Vec<u8>> {
+/// Returns `None` if no thread is free, because a busy node serves its clients better by sending the plain body.
+async fn compress_on_thread(coding: ContentCoding, plain: Bytes, caller: Option<&Gateway>) -> Option<Vec<u8>> {
     if plain.len() <= INLINE_BYTES_MAX {
         return compress(coding, &plain);
     }
-    run_blocking(move || compress(coding, &plain)).await.ok().flatten()
+
+    let permit = caller.map(|caller| caller.limit(LimitKind::Threads).admit(1)).transpose().ok()?;
+    let job = move || {
+        let _permit = permit;
+        compress(coding, &plain)
+    };
+    run_blocking(job).await.ok().flatten()
 }
 
 /// Compresses at the fastest levels, because a response is read only once.

@@ -356,7 +356,7 @@ async fn finish_body(response: Response, context: &RequestContext, caller: Optio
     // Health, metrics and the console's files have to get through when clients have taken all memory.
     let is_safe = context.method.is_safe();
     if let Some(caller) = caller.filter(|_| !is_safe || context.uri.path().starts_with("/v1/"))
-        && let Err(error) = counted_body::count(&mut response, caller, is_safe).await
+        && let Err(error) = counted_body::count(&mut response, caller, context.version, is_safe).await
     {
         response = ApiError::from(error).into_response();
     }
@@ -372,7 +372,7 @@ async fn finish_body(response: Response, context: &RequestContext, caller: Optio
         write_problem(&mut response, &error, context);
     }
     if context.method != Method::HEAD && compress::applies_to(&response) {
-        response = compress::response(response, context.coding).await;
+        response = compress::response(response, context.coding, caller).await;
     }
     response
 }

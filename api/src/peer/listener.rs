@@ -51,7 +51,7 @@ pub fn serve(
     shutdown: BoxFuture<'static, ()>,
 ) -> BoxFuture<'static, ()> {
     let config = ListenerConfig {
-        connections: Limit::new(LimitKind::Connections, CONNECTIONS_MAX),
+        connections: Limit::new(LimitKind::Connections, CONNECTIONS_MAX).with_metrics(),
         refusal: None,
         open: metrics::Gauge::noop(),
         refused: metrics::counter!("tidegate_peer_refusals_total"),

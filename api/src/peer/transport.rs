@@ -216,8 +216,8 @@ impl HttpTransport {
         let pool = Arc::new(Pool {
             idle: Mutex::default(),
             shared: tokio::sync::Mutex::default(),
-            connecting: Limit::new(LimitKind::PeerConnects, CONNECTING_MAX),
-            lookups: Limit::new(LimitKind::Lookups, LOOKUPS_MAX),
+            connecting: Limit::new(LimitKind::PeerConnects, CONNECTING_MAX).with_metrics(),
+            lookups: Limit::new(LimitKind::Lookups, LOOKUPS_MAX).with_metrics(),
         });
         pools.insert(address.to_owned(), Arc::clone(&pool));
         pool

@@ -1,26 +1,41 @@
-//! Counts the connections of one queue to its endpoint.
+//! The connections of one queue to its endpoint.
 //!
-//! The HTTP client does not report its connections. It reuses the one that became idle last, and closes those that stay
-//! idle, so the permits here follow the same rules.
+//! A queue keeps its connections open between requests. If the node or the queue's owner has too few, queues close them
+//! after each request and take turns, so that busy queues cannot starve the others.
 
-use std::collections::VecDeque;
+use std::time::Duration;
 
-use tidegate_cluster::{Limit, Permit};
+use futures_util::future::BoxFuture;
+use tidegate_cluster::{Error, Limit, Permits};
 use tokio::time::Instant;
 
-use super::endpoint::IDLE_TIMEOUT;
+use super::endpoint::{HttpClient, IDLE_TIMEOUT};
+
+/// How long a queue waits for its turn before it receives again.
+const TURN_WAIT: Duration = Duration::from_mins(15);
+/// How long a queue may keep the connection of its turn unused, while it receives the record for it.
+const TURN_GRACE: Duration = Duration::from_secs(30);
+
+/// Dropping a connection closes its socket.
+#[derive(Debug)]
+pub(super) struct Connection {
+    /// `None` before the first request.
+    pub(super) client: Option<HttpClient>,
+    _permit: Permits,
+}
 
 #[derive(Debug)]
 pub(super) struct Connections {
+    of_owner: Limit,
     /// The queue's own share, so that an endpoint that hangs leaves connections for the other queues of its owner.
     share: Limit,
     /// With the time since which each is idle, the oldest first.
-    idle: VecDeque<(Permit, Instant)>,
+    idle: Vec<(Connection, Instant)>,
 }
 
 impl Connections {
     pub(super) fn new(of_owner: &Limit) -> Self {
-        Self { share: of_owner.share(), idle: VecDeque::new() }
+        Self { of_owner: of_owner.clone(), share: of_owner.share(), idle: Vec::new() }
     }
 
     /// The number of requests that can get a connection now.
@@ -28,17 +43,39 @@ impl Connections {
         u32::try_from(self.idle.len() + self.share.free()).unwrap_or(u32::MAX)
     }
 
-    pub(super) fn take(&mut self) -> Option<Permit> {
-        self.idle.pop_back().map(|(permit, _)| permit).or_else(|| self.share.admit(1).ok())
+    pub(super) fn take(&mut self) -> Option<Connection> {
+        let new = || Some(Connection { client: None, _permit: vec![self.share.admit(1).ok()?].into() });
+        self.idle.pop().map(|(connection, _)| connection).or_else(new)
     }
 
-    pub(super) fn put_back(&mut self, permit: Permit, now: Instant) {
-        self.idle.push_back((permit, now));
+    /// Waits for one connection of the owner. This is for a queue that has none.
+    pub(super) fn wait_for_turn(&self) -> BoxFuture<'static, Result<Connection, Error>> {
+        let limit = self.of_owner.clone();
+        Box::pin(async move {
+            let mut permit = Permits::default();
+            permit.wait(&limit, 1, Instant::now() + TURN_WAIT).await?;
+            Ok(Connection { client: None, _permit: permit })
+        })
     }
 
-    /// Releases the connections that the client has closed by now.
+    /// Keeps a connection for the next request, unless it has had one and other queues need it.
+    pub(super) fn put_back(&mut self, connection: Connection, now: Instant) {
+        if connection.client.is_none() || !self.is_contended() {
+            self.idle.push((connection, now));
+        }
+    }
+
+    /// Closes the connections that have been idle for too long, or that other queues need.
     pub(super) fn expire(&mut self, now: Instant) {
-        self.idle.retain(|(_, since)| now < *since + 2 * IDLE_TIMEOUT);
+        let is_contended = self.is_contended();
+        self.idle.retain(|(connection, since)| match connection.client {
+            Some(_) => !is_contended && now < *since + IDLE_TIMEOUT,
+            None => now < *since + TURN_GRACE,
+        });
+    }
+
+    fn is_contended(&self) -> bool {
+        self.share.used() > self.share.size().max(1) || (self.of_owner.has_waiters() && self.of_owner.free() == 0)
     }
 }
 
@@ -53,14 +90,14 @@ mod tests {
         let limit = Limit::new(LimitKind::PushConnections, 4);
         let mut connections = Connections::new(&limit);
         let start = Instant::now();
-        for permit in Vec::from_iter(std::iter::from_fn(|| connections.take())) {
-            connections.put_back(permit, start);
+        for connection in Vec::from_iter(std::iter::from_fn(|| connections.take())) {
+            connections.put_back(connection, start);
         }
         assert_eq!((limit.used(), connections.available()), (3, 3));
 
         let reused = connections.take().unwrap();
-        connections.put_back(reused, start + IDLE_TIMEOUT);
-        connections.expire(start + 2 * IDLE_TIMEOUT);
+        connections.put_back(reused, start + TURN_GRACE);
+        connections.expire(start + TURN_GRACE);
         assert_eq!((limit.used(), connections.available()), (1, 3));
     }
 }

@@ -10,9 +10,10 @@ use axum::http::{HeaderMap, HeaderName};
 use reqwest::Url;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::redirect::Policy;
+use rustls::ClientConfig;
 use tidegate_cluster::{Gateway, Limit, LimitKind, PushAttempt};
 use tidegate_listener::lookup::lookup_host;
-use tidegate_listener::tls::{outgoing, with_causes};
+use tidegate_listener::tls::outgoing;
 use tidegate_model::queues::{Push, SigningKey};
 use tidegate_model::tasks::run_blocking;
 use tidegate_types::Timestamp;
@@ -28,7 +29,7 @@ const URL_BYTES_MAX: usize = 2_048;
 /// The part of an answer's body that is read, so that its connection can be used again.
 const ANSWER_BYTES_MAX: usize = 64 << 10;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// The client closes an unused connection after one or two of these.
+/// An unused connection is closed after this time.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY: HeaderName = HeaderName::from_static("tidegate-retry");
@@ -126,6 +127,15 @@ pub fn origin_of(url: &str) -> String {
 #[derive(Debug, Clone)]
 pub(super) struct Endpoint {
     pub(super) guard: Arc<Guard>,
+    tls: Arc<ClientConfig>,
+    timeout: Duration,
+}
+
+/// A client that sends one request at a time, so that it has one socket.
+#[derive(Debug)]
+pub(super) struct HttpClient {
+    /// The guard that has checked the socket's address.
+    guard: Arc<Guard>,
     http: reqwest::Client,
 }
 
@@ -141,29 +151,45 @@ impl Endpoint {
         let is_https = guard.url.scheme() == "https";
         let tls = run_blocking(move || outgoing(None, is_https)).await;
         let tls = tls.map_err(|error| error.to_string())?.map_err(|error| format!("TLS cannot be set up: {error}"))?;
-        let time = Duration::from_millis(push.timeout_ms.into());
-        let guard = Arc::new(guard);
+        Ok(Self { guard: Arc::new(guard), tls: Arc::new(tls), timeout: Duration::from_millis(push.timeout_ms.into()) })
+    }
+
+    /// Returns `earlier` if it has the present guard, and otherwise a new client.
+    fn client(&self, earlier: Option<HttpClient>) -> reqwest::Result<HttpClient> {
+        if let Some(client) = earlier.filter(|client| Arc::ptr_eq(&client.guard, &self.guard)) {
+            return Ok(client);
+        }
+
         let http = reqwest::Client::builder()
             .http1_only()
             .no_proxy()
             .redirect(Policy::none())
-            .dns_resolver(Arc::clone(&guard))
-            .tls_backend_preconfigured(tls)
-            .connect_timeout(CONNECT_TIMEOUT.min(time / 2))
-            .timeout(time)
-            .pool_idle_timeout(IDLE_TIMEOUT)
+            .dns_resolver(Arc::clone(&self.guard))
+            .tls_backend_preconfigured(ClientConfig::clone(&self.tls))
+            .connect_timeout(CONNECT_TIMEOUT.min(self.timeout / 2))
+            .timeout(self.timeout)
+            .pool_max_idle_per_host(1)
             .user_agent(concat!("tidegate/", env!("CARGO_PKG_VERSION")));
-        Ok(Self { guard, http: http.build().map_err(|error| with_causes(&error))? })
+        Ok(HttpClient { guard: Arc::clone(&self.guard), http: http.build()? })
     }
 
     /// Sends a message once. Of the answer, only the status and two headers count.
-    pub(super) async fn send(&self, node: &Gateway, message: Message, keys: &[SigningKey]) -> (Answer, PushAttempt) {
+    pub(super) async fn send(
+        &self,
+        client: &mut Option<HttpClient>,
+        node: &Gateway,
+        message: Message,
+        keys: &[SigningKey],
+    ) -> (Answer, PushAttempt) {
         let time = node.now();
         let begun = Instant::now();
         let headers = message.signed_headers(keys, time);
-        let sent = self.http.post(self.guard.url.clone()).headers(headers).body(message.body).send().await;
+        let sent = async {
+            let usable = self.client(client.take())?;
+            client.insert(usable).http.post(self.guard.url.clone()).headers(headers).body(message.body).send().await
+        };
 
-        let (answer, status, error) = match sent {
+        let (answer, status, error) = match sent.await {
             Ok(mut response) => {
                 let status = response.status().as_u16();
                 let wants_no_retry = response.headers().get(RETRY).is_some_and(|value| value == "never");

@@ -81,7 +81,7 @@ pub async fn send_test(state: &ApiState, queue: &QueueDefinition) -> Result<Push
     let endpoint = async { Endpoint::new(Guard::new(state, caller, &push.url)?, push).await }.await;
     let endpoint = endpoint.map_err(|detail| refused("address-denied", &detail))?;
 
-    let (_, attempt) = endpoint.send(node, Message::test(queue, node.now()), &queue.signing_keys).await;
+    let (_, attempt) = endpoint.send(&mut None, node, Message::test(queue, node.now()), &queue.signing_keys).await;
     Ok(attempt)
 }
 

@@ -7,15 +7,16 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, OptionFuture};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
-use tidegate_cluster::{Error, Gateway, Job, Limit, LimitKind, Permit, ReceiveRequest, Received, Settle, StallReport};
+use tidegate_cluster::{Error, Gateway, Job, Limit, LimitKind, ReceiveRequest, Received, Settle, StallReport};
 use tidegate_cluster::{PushAttempt, PushStatus, StallCause};
 use tidegate_model::queues::{Push, QueueDefinition};
 use tidegate_model::security::Direction;
+use tidegate_model::security::quota::QuotaWait;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::connections::Connections;
+use super::connections::{Connection, Connections};
 use super::endpoint::{Endpoint, Guard};
 use super::flow::{Answer, Flow};
 use super::message::Message;
@@ -30,8 +31,8 @@ const ATTEMPTS_KEPT: usize = 100;
 const TICK: Duration = Duration::from_millis(500);
 /// The bytes of the records that a probe is chosen from.
 const PROBE_CHOICE_BYTES: usize = 16 << 20;
-/// A longer wait for the quota is reported.
-const QUOTA_STALL: Duration = Duration::from_secs(10);
+/// A longer wait for the quota or for a connection is reported.
+const LONG_WAIT: Duration = Duration::from_secs(10);
 /// How long a receive may still take when the pusher stops.
 const LAST_RECEIVE_WAIT: Duration = Duration::from_millis(200);
 
@@ -46,6 +47,8 @@ pub(super) struct Pusher {
     endpoint: Option<Endpoint>,
     flow: Flow,
     connections: Connections,
+    turn: Option<Turn>,
+    quota: QuotaWait,
     /// The queue's own share of the memory for pushes.
     memory: Limit,
     requests: JoinSet<Sent>,
@@ -57,12 +60,18 @@ pub(super) struct Pusher {
     stall: StallReport,
 }
 
+/// The wait for a connection.
+struct Turn {
+    connection: BoxFuture<'static, Result<Connection, Error>>,
+    since: Instant,
+}
+
 /// A request that has ended.
 struct Sent {
     jobs: Vec<Job>,
     answer: Answer,
     attempt: PushAttempt,
-    connection: Permit,
+    connection: Connection,
 }
 
 impl Pusher {
@@ -76,6 +85,8 @@ impl Pusher {
             node,
             queue,
             endpoint: None,
+            turn: None,
+            quota: QuotaWait::default(),
             flow: Flow::new(push.concurrency, Instant::now()),
             push,
             requests: JoinSet::new(),
@@ -95,11 +106,9 @@ impl Pusher {
         loop {
             let now = Instant::now();
             let may_receive = self.endpoint.is_some() && self.error.as_ref().is_none_or(|(_, end)| *end <= now);
-            if receiving.is_none() && may_receive && self.is_within_quota() {
-                let available = self.connections.available();
-                if available == 0 && self.requests.is_empty() {
-                    self.fail("other queues have all connections that the node, or the owner, may have".to_owned());
-                }
+            if receiving.is_none() && self.turn.is_none() && may_receive && self.is_within_quota(now) {
+                // A queue without a connection asks for a turn only when it has a record.
+                let available = self.connections.available().max(self.requests.is_empty().into());
                 receiving = self.receive(self.flow.room(now).min(available));
             }
             tokio::select! {
@@ -107,6 +116,10 @@ impl Pusher {
                 Some(received) = OptionFuture::from(receiving.as_mut()) => {
                     receiving = None;
                     self.begin(received);
+                }
+                Some(granted) = OptionFuture::from(self.turn.as_mut().map(|turn| &mut turn.connection)) => {
+                    self.turn = None;
+                    granted.into_iter().for_each(|connection| self.connections.put_back(connection, Instant::now()));
                 }
                 Some(Ok(sent)) = self.requests.join_next() => self.end(sent),
                 Some(()) = self.settling.next() => {}
@@ -130,8 +143,8 @@ impl Pusher {
     }
 
     /// The next tick looks again, because an administrator may raise the quota.
-    fn is_within_quota(&self) -> bool {
-        self.runner.charge(Direction::Out, 0).is_zero()
+    fn is_within_quota(&mut self, now: Instant) -> bool {
+        self.quota.allows(self.runner.charge(Direction::Out, 0), now)
     }
 
     /// Asks for the records of so many requests. A batch that has failed is taken apart, so each needs its own receive.
@@ -173,11 +186,15 @@ impl Pusher {
         let memory = Arc::new(memory);
         while let Some(endpoint) = self.endpoint.clone().filter(|_| is_current && !jobs.is_empty())
             && self.flow.room(Instant::now()) > 0
-            && let Some(connection) = self.connections.take()
         {
+            let Some(mut connection) = self.connections.take() else {
+                let turn = || Turn { connection: self.connections.wait_for_turn(), since: Instant::now() };
+                self.turn = self.requests.is_empty().then(turn);
+                break;
+            };
+
             let count = jobs.len().min(self.push.max_records as usize);
             let Ok(message) = Message::of(&self.queue, &jobs[..count], self.node.now(), format, &self.memory) else {
-                self.connections.put_back(connection, Instant::now());
                 self.fail("the node has no memory for the next request".to_owned());
                 break;
             };
@@ -189,7 +206,8 @@ impl Pusher {
             let memory = Arc::clone(&memory);
             self.flow.begin();
             self.requests.spawn(async move {
-                let (answer, attempt) = endpoint.send(&node, message, &queue.signing_keys).await;
+                let (answer, attempt) =
+                    endpoint.send(&mut connection.client, &node, message, &queue.signing_keys).await;
                 drop(memory);
                 Sent { jobs, answer, attempt, connection }
             });
@@ -240,10 +258,12 @@ impl Pusher {
         let gone = self.is_gone.then(|| "the endpoint has answered 410, so the queue is paused".to_owned());
         let is_paused = self.flow.has_long_pause(Instant::now());
         let paused = is_paused.then(|| "the endpoint has asked for a long pause with Retry-After".to_owned());
-        let is_throttled = self.runner.charge(Direction::Out, 0) > QUOTA_STALL;
+        let is_throttled = self.runner.charge(Direction::Out, 0) > LONG_WAIT;
         let throttled = is_throttled.then(|| "its user has used up the quota bytes_out_per_second".to_owned());
+        let is_waiting = self.turn.as_ref().is_some_and(|turn| turn.since.elapsed() > LONG_WAIT);
+        let waiting = is_waiting.then(|| "other queues have all connections of the node, or of the owner".to_owned());
         let stall = gone.or(self.error.clone().map(|(detail, _)| detail)).or(paused).or(down).or(throttled);
-        self.stall.set(&self.node, &self.queue, stall).await;
+        self.stall.set(&self.node, &self.queue, stall.or(waiting)).await;
 
         let status = PushStatus { is_breaker_open, window: self.flow.window, attempts: self.attempts.clone().into() };
         self.node.report_pushes(&self.queue, status);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::http::{Extensions, HeaderMap};
+use axum::http::{Extensions, HeaderMap, Version};
 use axum::response::Response;
 use bytes::Bytes;
 use http_body::Body as _;
@@ -12,6 +12,8 @@ use tidegate_cluster::{Error, Gateway, Permit};
 
 /// The largest body that needs no permit. The limit on connections bounds those.
 const UNCOUNTED_BYTES_MAX: u64 = 64 << 10;
+/// The same for HTTP/2, where one connection has hundreds of responses under way.
+const UNCOUNTED_STREAM_BYTES_MAX: u64 = 1 << 10;
 
 /// The permit of a response's body, among the response's extensions: a middleware that replaces the body needs it for
 /// the new one.
@@ -48,8 +50,14 @@ pub fn response(headers: HeaderMap, bytes: impl AsRef<[u8]> + Send + 'static, pe
 ///
 /// # Errors
 /// [`Error::Overloaded`] if it does not fit and `is_refusable`.
-pub(crate) async fn count(response: &mut Response, caller: &Gateway, is_refusable: bool) -> Result<(), Error> {
-    let is_large = response.body().size_hint().exact().is_some_and(|bytes| bytes > UNCOUNTED_BYTES_MAX);
+pub(crate) async fn count(
+    response: &mut Response,
+    caller: &Gateway,
+    version: Version,
+    is_refusable: bool,
+) -> Result<(), Error> {
+    let uncounted = if version == Version::HTTP_2 { UNCOUNTED_STREAM_BYTES_MAX } else { UNCOUNTED_BYTES_MAX };
+    let is_large = response.body().size_hint().exact().is_some_and(|bytes| bytes > uncounted);
     if !is_large || response.extensions().get::<BodyPermit>().is_some() {
         return Ok(());
     }

@@ -19,7 +19,7 @@ use http_body::{Body as HttpBody, Frame, SizeHint};
 use metrics::Counter;
 use tidegate_cluster::stored::Pieces;
 use tidegate_cluster::{Error, FileRange, FileRanges, Limit, Permit};
-use tidegate_model::tasks::{Running, run_blocking};
+use tidegate_model::tasks::{Running, run_read};
 
 use super::counted_body::counted;
 
@@ -94,7 +94,7 @@ impl FileBody {
 
     fn read_next(&mut self) -> Option<Running<io::Result<Vec<u8>>>> {
         let pieces = self.pieces.next_group()?;
-        Some(run_blocking(move || FileRange::read_all(&pieces)))
+        Some(run_read(move || FileRange::read_all(&pieces)))
     }
 }
 

@@ -199,7 +199,9 @@ impl Search {
             if start >= offsets.end {
                 return Ok((Bytes::new(), offsets));
             }
-            let Some((batches, next)) = log.read(start, self.read_bytes).await? else { continue };
+            let Some((batches, next)) = log.read(start, self.read_bytes, self.gateway.response_memory()).await? else {
+                continue;
+            };
             if is_forwards {
                 return Ok((batches, offsets.start..next.min(offsets.end)));
             }
@@ -226,7 +228,9 @@ impl Search {
             let log = &self.logs[unread[0].part];
             log.count_read(unread.len() as u64, unread.iter().map(|it| it.bytes as u64).sum());
             while let [first, later @ ..] = unread {
-                let Some((batches, next)) = log.read(first.offset, self.read_bytes.min(unread.len() << 10)).await?
+                let Some((batches, next)) = log
+                    .read(first.offset, self.read_bytes.min(unread.len() << 10), self.gateway.response_memory())
+                    .await?
                 else {
                     self.is_overtaken = true;
                     unread = later;

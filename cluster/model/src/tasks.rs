@@ -6,11 +6,22 @@
 use std::any::Any;
 use std::marker::PhantomData;
 use std::pin::Pin;
+use std::sync::LazyLock;
 use std::task::{Context, Poll};
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use tokio::runtime::{Builder, Runtime};
 use tokio::task::{JoinError, JoinHandle};
+
+const READ_THREADS_MAX: usize = 128;
+
+/// Only its blocking threads are used.
+static READ_THREADS: LazyLock<Runtime> = LazyLock::new(|| {
+    let mut builder = Builder::new_current_thread();
+    builder.thread_name("tidegate-read").max_blocking_threads(READ_THREADS_MAX);
+    builder.build().expect("a runtime without I/O opens nothing")
+});
 
 type AnyResult = Box<dyn Any + Send>;
 
@@ -46,6 +57,13 @@ pub fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static
     Running { handle, result: PhantomData }
 }
 
+/// As [`run_blocking`], for a read of stored records. Clients can start any number of those, so they have threads of
+/// their own, and a slow disk leaves the node its threads for checkpoints, new logs and health checks.
+pub fn run_read<T: Send + 'static>(read: impl FnOnce() -> T + Send + 'static) -> Running<T> {
+    let handle = run_read_boxed(Box::new(|| Box::new(read())));
+    Running { handle, result: PhantomData }
+}
+
 fn spawn_boxed(task: BoxFuture<'static, ()>) -> JoinHandle<()> {
     tokio::spawn(task)
 }
@@ -56,4 +74,26 @@ fn run_boxed(task: BoxFuture<'static, AnyResult>) -> JoinHandle<AnyResult> {
 
 fn run_blocking_boxed(work: Box<dyn FnOnce() -> AnyResult + Send>) -> JoinHandle<AnyResult> {
     tokio::task::spawn_blocking(work)
+}
+
+fn run_read_boxed(read: Box<dyn FnOnce() -> AnyResult + Send>) -> JoinHandle<AnyResult> {
+    READ_THREADS.spawn_blocking(read)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_slow_read_takes_no_thread_from_other_work() {
+        let runtime = Builder::new_current_thread().max_blocking_threads(1).build().unwrap();
+        let (sender, receiver) = std::sync::mpsc::channel();
+        runtime.block_on(async {
+            let read = run_read(move || receiver.recv_timeout(Duration::from_secs(60)));
+            run_blocking(move || sender.send(())).await.unwrap().unwrap();
+            read.await.unwrap().unwrap();
+        });
+    }
 }

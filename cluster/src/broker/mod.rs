@@ -39,7 +39,7 @@ use crate::controller::ControllerHandle;
 use crate::coordinator::Coordinators;
 use crate::forward::{AppendQueues, Leaders, Logs};
 use crate::idempotence::ProducerIds;
-use crate::limits::NodeLimits;
+use crate::limits::{LimitKind, NodeLimits};
 use crate::markers::MarkerSender;
 use crate::peer::Transport;
 use crate::peer::body::PeerBody;
@@ -129,6 +129,7 @@ impl Broker {
         let draining = CancellationToken::new();
         let leaders = Leaders::new(Arc::clone(&partitions), metadata.clone(), draining.clone());
         let fetch_context = Arc::new(FetchContext {
+            memory: partitions.limits().of(LimitKind::Responses).clone(),
             leaders: Arc::clone(&leaders),
             logs: Logs::new(Arc::clone(&leaders), Arc::clone(&quorum)),
             standing: controller

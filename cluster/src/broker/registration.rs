@@ -84,7 +84,8 @@ impl Broker {
         *self.partitions().unreported_losses() = None;
 
         while self.report_logs().await? {}
-        self.partitions().wait_for_roles(self.metadata().version).await;
+        // The node can be elected from now on, so it must not wait for the logs of a topic that was created meanwhile.
+        self.partitions().wait_for_open_roles(self.metadata().version).await;
         let _ = timeout(DOUBT_MAX, self.standing().until_lost_is(false)).await;
 
         self.inner.partitions.spawn(|_| self.clone().keep_reporting());

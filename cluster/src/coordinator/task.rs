@@ -262,7 +262,9 @@ impl<M: StateMachine> CoordinatorTask<M> {
     /// Applies the batches at `offsets`, which end at `bound`.
     async fn replay(&self, machine: &mut M, mut offsets: Range<Offset>, bound: ReadBound) -> Result<(), Error> {
         let from = vec![(Log::Local(Arc::clone(&self.partition)), StartPosition::Offset(offsets.start.get()))];
-        let mut log = Subscription::new(Arc::clone(&self.context), from, OffsetReset::Earliest, bound).await?;
+        let mut log =
+            Subscription::new(Arc::clone(&self.context), &self.context.memory, from, OffsetReset::Earliest, bound)
+                .await?;
         let limits = FetchLimits { max_bytes: 4 << 20, min_bytes: 0, max_wait: Duration::ZERO, max_offsets: None };
 
         while !offsets.is_empty()

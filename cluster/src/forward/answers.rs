@@ -22,7 +22,7 @@ use crate::limits::{Limit, LimitKind};
 use crate::partition::{Partition, PartitionOffsets};
 use crate::rates::NodeTraffic;
 use crate::replica_manager::PartitionRegistry;
-use crate::stored::{ReadRange, blocking};
+use crate::stored::{ReadRange, read_blocking};
 
 /// How long a watch waits for a change.
 pub(super) const WATCH_WAIT: Duration = Duration::from_secs(5);
@@ -42,8 +42,8 @@ impl OwnPartitions {
         self.registry.limits().of(LimitKind::Requests)
     }
 
-    /// Counts the batches that are read into memory.
-    pub(super) fn response_memory(&self) -> &Limit {
+    /// Counts the batches that are read for other nodes.
+    fn response_memory(&self) -> &Limit {
         self.registry.limits().of(LimitKind::Responses)
     }
 
@@ -135,7 +135,7 @@ impl OwnPartitions {
     ) -> Result<Option<(Bytes, Offset)>, Error> {
         let Ok(partition) = self.get(of) else {
             return self
-                .read_replica(of, generation.epoch, range, markers_end)
+                .read_replica(of, generation.epoch, range, markers_end, self.response_memory())
                 .await
                 .map(Some)
                 .ok_or(Error::LeaderUnavailable);
@@ -155,13 +155,14 @@ impl OwnPartitions {
         epoch: LeaderEpoch,
         range: ReadRange,
         markers_end: Option<Offset>,
+        memory: &Limit,
     ) -> Option<(Bytes, Offset)> {
         let to = markers_end.unwrap_or(range.to);
         let replica = self
             .registry
             .replica(of.id, of.partition)
             .filter(|replica| replica.offsets().has_records(epoch, to) && !replica.may_have_deleted_values())?;
-        let found = replica.read::<Bytes>(range, self.response_memory()).await.ok()??;
+        let found = replica.read::<Bytes>(range, memory).await.ok()??;
         let found = replica.offsets().has_records(epoch, to).then_some(found)?;
         if replica.offsets().role.refusal().is_some() {
             // A running truncation may have opened a transaction again. Only the leader can say that a range is empty.
@@ -274,13 +275,13 @@ pub(super) async fn search(
         Search::Timestamp(millis) => reader.find_timestamp(Timestamp::from_millis(millis), end),
         Search::MaxTimestamp => reader.find_max_timestamp(end),
     };
-    blocking(find).await
+    read_blocking(find).await
 }
 
 /// The offset from which a log has `count` records below `end`.
 pub(super) async fn tail(partition: &Partition, count: u64, end: Offset) -> Result<Offset, Error> {
     let reader = partition.reader().clone();
-    blocking(move || reader.tail(count, end)).await
+    read_blocking(move || reader.tail(count, end)).await
 }
 
 /// The present state of a log of this node.

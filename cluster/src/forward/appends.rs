@@ -238,8 +238,8 @@ impl AppendQueues {
     pub(crate) fn new(leaders: Arc<Leaders>, limits: &Limits) -> Arc<Self> {
         let bytes_max = limits.in_flight_bytes / 2;
         let all = Room {
-            appends: Limit::new(LimitKind::Forwarded, WAITING_MAX),
-            bytes: Limit::new(LimitKind::ForwardedBytes, bytes_max),
+            appends: Limit::new(LimitKind::Forwarded, WAITING_MAX).with_metrics(),
+            bytes: Limit::new(LimitKind::ForwardedBytes, bytes_max).with_metrics(),
         };
         let append_bytes_max = limits.body_bytes;
         Arc::new(Self { leaders, all, shares: Mutex::default(), bytes_max, append_bytes_max, queues: Mutex::default() })
@@ -250,8 +250,9 @@ impl AppendQueues {
     fn admit_for(&self, leader: Option<NodeId>, bytes: usize) -> Result<[Permit; 2], Error> {
         let parts = if leader.is_some() { 2 } else { 4 };
         let new = || Room {
-            appends: Limit::new(LimitKind::Forwarded, WAITING_MAX / parts),
-            bytes: Limit::new(LimitKind::ForwardedBytes, self.append_bytes_max.max(self.bytes_max / parts)),
+            appends: Limit::new(LimitKind::Forwarded, WAITING_MAX / parts).with_metrics(),
+            bytes: Limit::new(LimitKind::ForwardedBytes, self.append_bytes_max.max(self.bytes_max / parts))
+                .with_metrics(),
         };
         self.shares.lock().entry(leader).or_insert_with(new).admit(bytes)
     }

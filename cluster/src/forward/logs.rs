@@ -21,6 +21,7 @@ use super::leaders::{LeaderAndEpoch, Leaders, Retry, state_in};
 use super::messages::{PartitionCall, Search, markers_end};
 use super::remote_error::RemoteError;
 use super::routed_log::{RoutedLog, RoutedLogs};
+use crate::limits::Limit;
 use crate::partition::{Found, Partition, PartitionOffsets};
 use crate::stored::{Batches, ReadRange};
 
@@ -303,20 +304,22 @@ impl Log {
         }
     }
 
-    /// As [`Partition::read`]. Records that are damaged on the leader come from a follower.
+    /// As [`Partition::read`]. Records that are damaged on the leader come from a follower. The batches count in
+    /// `memory`.
     pub(crate) async fn read<T: Batches>(
         &self,
         range: ReadRange,
         leaders: &Leaders,
+        memory: &Limit,
     ) -> Result<Option<Found<T>>, Error> {
         let found = match self {
-            Self::Local(partition) => match partition.read(range, leaders.own.response_memory()).await {
+            Self::Local(partition) => match partition.read(range, memory).await {
                 Err(error) if error.is_damage() => {
-                    Some(Box::pin(read_elsewhere(partition, range, leaders)).await.ok_or(error)?)
+                    Some(Box::pin(read_elsewhere(partition, range, leaders, memory)).await.ok_or(error)?)
                 }
                 found => return found,
             },
-            Self::Routed(log) => Box::pin(log.read(range)).await?,
+            Self::Routed(log) => Box::pin(log.read(range, memory)).await?,
         };
         let Some((batches, next)) = found else { return Ok(None) };
         Ok(Some(Found { batches: T::of_memory(batches).ok_or(Error::LeaderUnavailable)?, next, is_verified: false }))
@@ -343,13 +346,18 @@ impl Log {
 }
 
 /// Reads the records of a damaged log from a follower.
-async fn read_elsewhere(partition: &Partition, range: ReadRange, leaders: &Leaders) -> Option<(Bytes, Offset)> {
+async fn read_elsewhere(
+    partition: &Partition,
+    range: ReadRange,
+    leaders: &Leaders,
+    memory: &Limit,
+) -> Option<(Bytes, Offset)> {
     let of = leaders.find(partition.id()).ok()?;
     let generation = Generation { epoch: partition.epoch(), repairs: partition.offsets().repairs };
     let call =
         PartitionCall::read(of.clone(), generation, range, markers_end(range, partition.offsets().high_watermark));
 
     let (batches, next) = leaders.read_from_followers(&of, &call).await?;
-    let permit = leaders.own.response_memory().admit(batches.len()).ok()?;
+    let permit = memory.admit(batches.len()).ok()?;
     Some((batches.counted(permit), next))
 }

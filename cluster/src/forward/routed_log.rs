@@ -19,6 +19,7 @@ use tokio::sync::watch;
 
 use super::leaders::{Leaders, Retry, state_in};
 use super::messages::{PartitionCall, Search, markers_end};
+use crate::limits::Limit;
 use crate::partition::{PartitionOffsets, RoleChange};
 use crate::stored::{Batches as _, ReadRange};
 
@@ -151,20 +152,25 @@ impl RoutedLog {
 
     /// Reads from this node's replica if that has the records, else from a follower in this node's rack, else from the
     /// leader.
-    pub(super) fn read(&self, range: ReadRange) -> BoxFuture<'_, Result<Option<(Bytes, Offset)>, Error>> {
+    pub(super) fn read<'a>(
+        &'a self,
+        range: ReadRange,
+        memory: &'a Limit,
+    ) -> BoxFuture<'a, Result<Option<(Bytes, Offset)>, Error>> {
         Box::pin(async move {
             let ReadRange { from, max_bytes, .. } = range;
             let markers_end = markers_end(range, self.state().high_watermark);
-            let in_flight = self.leaders.own.response_memory();
             let mut retry = Retry::new();
             if from < self.state().log_start {
                 return Ok(None);
             }
-            if let Some(found) = self.leaders.own.read_replica(&self.of, self.state().epoch, range, markers_end).await {
+            if let Some(found) =
+                self.leaders.own.read_replica(&self.of, self.state().epoch, range, markers_end, memory).await
+            {
                 return Ok(Some(found));
             }
             let mut permit =
-                in_flight.admit(max_bytes.min(usize::try_from(self.bytes_from(from)).unwrap_or(usize::MAX)))?;
+                memory.admit(max_bytes.min(usize::try_from(self.bytes_from(from)).unwrap_or(usize::MAX)))?;
             let mut follower = self.follower_in_rack();
             while self.offsets.has_changed().is_ok() {
                 let call = PartitionCall::read(self.of.clone(), self.state().generation(), range, markers_end);

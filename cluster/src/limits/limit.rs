@@ -1,8 +1,8 @@
 //! A limit, its shares, its permits, and the queue of those who wait for one.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -12,6 +12,9 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use super::kind::LimitKind;
+
+/// The limits of listeners and peers. The list belongs to the process, as the recorder of metrics does.
+static WITH_METRICS: Mutex<Vec<Weak<Inner>>> = Mutex::new(Vec::new());
 
 /// A limit on bytes or on things, or one owner's share of such a limit. Clones count together.
 #[derive(Debug, Clone)]
@@ -40,6 +43,9 @@ struct Queue {
 #[derive(Debug)]
 struct Owner {
     share: Limit,
+    /// When its first waiter arrived. A waiter that gives up does not reset this, because a limit could then be stuck
+    /// without any long wait.
+    since: Instant,
     /// By ticket. It is never empty.
     waiters: BTreeMap<u64, Waiter>,
 }
@@ -60,7 +66,7 @@ pub struct LimitStatus {
     pub size: usize,
     /// The number of waiters.
     pub waiters: usize,
-    /// How long the oldest waiter has waited.
+    /// How long the oldest waiter has waited, including the time of those that gave up ahead of it.
     pub longest_wait: Duration,
 }
 
@@ -76,6 +82,20 @@ impl Limit {
     /// Creates a limit of `size`.
     pub fn new(kind: LimitKind, size: usize) -> Self {
         Self::below(None, kind, size)
+    }
+
+    /// Makes metrics and health report this limit while it exists. They find those of the node and its partitions
+    /// without this.
+    #[must_use]
+    pub fn with_metrics(self) -> Self {
+        let mut all = WITH_METRICS.lock();
+        all.retain(|limit| limit.strong_count() > 0);
+        all.push(Arc::downgrade(&self.0));
+        self
+    }
+
+    pub(crate) fn all_with_metrics() -> Vec<Self> {
+        WITH_METRICS.lock().iter().filter_map(Weak::upgrade).map(Self).collect()
     }
 
     /// Creates a share for one owner. Its permits count here too.
@@ -116,6 +136,11 @@ impl Limit {
         self.size().saturating_sub(self.used())
     }
 
+    /// Whether anything waits for the whole limit.
+    pub fn has_waiters(&self) -> bool {
+        self.whole().0.has_waiters.load(Ordering::SeqCst)
+    }
+
     /// Whether it has no clone, no share and no permit.
     pub(crate) fn is_unused(&self) -> bool {
         Arc::strong_count(&self.0) == 1
@@ -125,7 +150,7 @@ impl Limit {
     pub fn status(&self, now: Instant) -> LimitStatus {
         let whole = self.whole();
         let queue = whole.0.queue.lock();
-        let oldest = queue.owners.iter().filter_map(|owner| owner.waiters.values().next()).map(|it| it.since).min();
+        let oldest = queue.owners.iter().map(|owner| owner.since).min();
         LimitStatus {
             used: whole.used(),
             size: whole.size(),
@@ -225,7 +250,11 @@ impl Queue {
         self.tickets += 1;
         match self.owners.iter_mut().find(|owner| owner.share == *share) {
             Some(owner) => _ = owner.waiters.insert(self.tickets, waiter),
-            None => self.owners.push_back(Owner { share: share.clone(), waiters: [(self.tickets, waiter)].into() }),
+            None => self.owners.push_back(Owner {
+                share: share.clone(),
+                since: waiter.since,
+                waiters: [(self.tickets, waiter)].into(),
+            }),
         }
         self.tickets
     }
@@ -242,7 +271,7 @@ impl Queue {
     /// Makes the permit of the next waiter, if it fits. An owner that has its share is passed over. Otherwise nobody
     /// overtakes the next waiter, because a large one would never be served.
     fn serve_next(&mut self) -> Option<(oneshot::Sender<Permit>, Permit)> {
-        let (place, amount) = self.owners.iter().enumerate().find_map(|(place, Owner { share, waiters })| {
+        let (place, amount) = self.owners.iter().enumerate().find_map(|(place, Owner { share, waiters, .. })| {
             let amount = waiters.values().next()?.amount;
             let has_share = share.0.parent.is_some() && share.used() > 0 && share.free() < amount;
             (!has_share).then_some((place, amount))
@@ -252,7 +281,8 @@ impl Queue {
         let mut owner = self.owners.remove(place).expect("the place was just found");
         let (_, waiter) = owner.waiters.pop_first().expect("an owner has a waiter");
         let permit = Permit { limit: owner.share.clone(), amount };
-        self.owners.extend(Some(owner).filter(|owner| !owner.waiters.is_empty()));
+        let next_since = owner.waiters.values().next().map(|next| next.since);
+        self.owners.extend(next_since.map(|since| Owner { since, ..owner }));
         Some((waiter.grant, permit))
     }
 }

@@ -147,3 +147,16 @@ fn internals_lists_all_kinds_in_their_order() {
     let listed = Vec::from_iter(rows.map_while(|row| row.strip_prefix("| `")?.split('`').next()));
     assert_eq!(listed, Vec::from_iter(LimitKind::ALL.iter().map(|kind| kind.as_str())));
 }
+
+#[tokio::test]
+async fn waiters_that_give_up_do_not_hide_a_stall() {
+    let limit = Limit::new(LimitKind::Lookups, 1);
+    let _all = limit.admit(1).unwrap();
+    let first = queued(&limit, 1);
+    let later = Instant::now() + LONG;
+    let before = limit.status(later);
+
+    let _second = queued(&limit, 1);
+    drop(first);
+    assert_eq!(limit.status(later), before);
+}

@@ -26,7 +26,7 @@ pub(super) struct DirectoryTasks {
     tracker: TaskTracker,
     closing: CancellationToken,
     stop_compaction: Arc<AtomicBool>,
-    delayed: Limit,
+    pub(super) delayed: Limit,
 }
 
 impl DirectoryTasks {

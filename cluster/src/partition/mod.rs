@@ -127,6 +127,8 @@ struct Standstill {
 #[derive(Debug)]
 struct LatestRole {
     role: RoleChange,
+    /// As [`Assignment::added_by`].
+    added_by: Option<u64>,
     /// Copies the leader's log, if another node leads the partition.
     follower: Option<AbortOnDropHandle<()>>,
 }
@@ -235,9 +237,17 @@ impl Partition {
     }
 
     /// The limits that requests can wait for, or be refused by.
-    pub(crate) fn limits(&self) -> [&Limit; 6] {
-        let Self { queue, in_order_queue, markers, segments, .. } = self;
-        [&queue.requests, &queue.bytes, &in_order_queue.requests, &in_order_queue.bytes, markers, segments]
+    pub(crate) fn limits(&self) -> [&Limit; 7] {
+        let Self { queue, in_order_queue, markers, segments, tasks, .. } = self;
+        [
+            &queue.requests,
+            &queue.bytes,
+            &in_order_queue.requests,
+            &in_order_queue.bytes,
+            markers,
+            segments,
+            &tasks.delayed,
+        ]
     }
 
     /// The current offsets.

@@ -1,7 +1,7 @@
 //! The role of this node's copy of a partition.
 
 use tidegate_model::error::Error;
-use tidegate_model::metadata::image::Topic;
+use tidegate_model::metadata::image::{PartitionMove, Topic};
 use tidegate_types::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId};
 
 use crate::peer::replication::LogEnds;
@@ -68,6 +68,7 @@ pub(crate) struct Assignment {
     pub(crate) is_unconfirmed: bool,
     /// As [`tidegate_model::metadata::evidence::Evidence::is_short`].
     pub(crate) is_short: bool,
+    pub(crate) moving: Option<Box<PartitionMove>>,
 }
 
 impl Assignment {
@@ -97,7 +98,13 @@ impl Assignment {
             partition_epoch,
             is_unconfirmed: state.evidence.is_unconfirmed,
             is_short: state.evidence.is_short,
+            moving: state.moving.clone(),
         })
+    }
+
+    /// The running reassignment, if it has added the replica of `node`.
+    pub(crate) fn added_by(&self, node: NodeId) -> Option<u64> {
+        self.moving.as_ref().filter(|moving| !moving.origin.contains(&node)).map(|moving| moving.reassignment)
     }
 }
 
@@ -118,6 +125,8 @@ pub(super) struct FollowerReport {
     pub(super) log_start: u64,
     /// Whether its disk has no space for records.
     pub(super) is_full: bool,
+    /// As [`Assignment::added_by`], in the follower's metadata.
+    pub(super) added_by: Option<u64>,
 }
 
 /// A node during one period in which it is online.
@@ -148,6 +157,7 @@ impl Assignment {
             partition_epoch: 0,
             is_unconfirmed: false,
             is_short: false,
+            moving: None,
         }
     }
 }

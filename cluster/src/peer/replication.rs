@@ -54,8 +54,16 @@ pub(crate) struct Exchange {
     /// The new calls, each with a number that its result repeats. A call replaces an earlier one for the same
     /// partition.
     pub(crate) calls: Vec<(u64, ReplicaRequest)>,
-    /// The leader sends batches only while it has sent fewer bytes than this in the whole session.
-    pub(crate) credit: ByTraffic<u64>,
+    pub(crate) credit: ByTraffic<Credit>,
+}
+
+/// The batches that a follower accepts, in bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Credit {
+    /// What it has received in the whole session. A leader that has restarted continues to count from here.
+    pub(crate) received: u64,
+    /// What the leader may send after that.
+    pub(crate) window: u64,
 }
 
 /// A session. A greater one replaces a smaller one with all its calls.
@@ -99,6 +107,9 @@ pub(crate) enum ReplicaCall {
         known: KnownOffsets,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         trouble: Option<Trouble>,
+        /// The reassignment that was adding this replica when it began to follow.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        added_by: Option<u64>,
     },
     /// Asks for the leader's idempotency keys and producers.
     Producers,
@@ -191,7 +202,7 @@ mod tests {
             topic: TopicId::new(Uuid::from_u128(1)),
             partition: PartitionIndex::new(2),
             leader_epoch: LeaderEpoch::new(3),
-            call: ReplicaCall::Fetch { ends, known: KnownOffsets::default(), trouble: None },
+            call: ReplicaCall::Fetch { ends, known: KnownOffsets::default(), trouble: None, added_by: None },
         };
         let json = r#"{"topic":"00000000-0000-0000-0000-000000000001","partition":2,"leader_epoch":3,"call":{"fetch":{"ends":{"log_end":7,"synced_end":5},"known":{"log_start":0,"high_watermark":0}}}}"#;
         assert_eq!(serde_json::to_string(&request).unwrap(), json);

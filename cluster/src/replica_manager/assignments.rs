@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use tidegate_model::metadata::command::PartitionId;
 use tidegate_model::metadata::image::{Topic, VersionedImage};
 use tidegate_types::{PartitionIndex, TopicId, TopicPartition};
 
@@ -70,6 +71,7 @@ impl PartitionRegistry {
             *open = self.entry(&open.topic, slots, Some(open));
         }
         self.publish(topics);
+        self.version.send_modify(|_| ());
     }
 
     /// Takes those of the `moved` slots out of the map that the metadata has not given back meanwhile. The caller holds
@@ -113,9 +115,16 @@ impl PartitionRegistry {
         self.wait_for_assignments(version).await;
 
         let open = image.topic(id.topic.as_str()).and_then(|topic| self.topics.load().get(&topic.id).cloned());
-        if open.is_some_and(|open| self.lacks(&open, id.partition)) {
-            self.wait_for_version(version).await;
+        if let Some(open) = open.filter(|open| self.lacks(open, id.partition)) {
+            self.wait_for_replica((open.topic.id, id.partition), version).await;
         }
+    }
+
+    /// Waits until one replica is open, or until all logs are those of metadata `version`.
+    pub(super) async fn wait_for_replica(&self, (topic, index): PartitionId, version: u64) {
+        let is_done = |current: &u64| *current >= version || self.replica(topic, index).is_some();
+        // An error is impossible: the sender belongs to `self`.
+        let _ = self.version.subscribe().wait_for(is_done).await;
     }
 
     /// Tells partitions what has changed from `before` to `now`.

@@ -117,7 +117,7 @@ pub(crate) struct PartitionRegistry {
     pub(crate) deletions: Deletions,
     /// The metadata version whose roles the open partitions have been told.
     pub(super) assigned: watch::Sender<u64>,
-    /// The metadata version for which logs have been opened and closed.
+    /// The metadata version for which logs have been opened and closed. It also wakes up when replicas are added.
     pub(super) version: watch::Sender<u64>,
     /// Partitions that the node's start has still to open.
     pub(super) unopened: AtomicUsize,

@@ -2,18 +2,20 @@
 
 use std::sync::Arc;
 
+use futures_util::FutureExt as _;
+
 use super::registry::PartitionRegistry;
 use super::session::{Called, Ready};
 use crate::partition::Partition;
 use crate::peer::body::{BodyPart, PeerBody};
 use crate::peer::message::{self, PeerError, PeerRequest, PeerResponse, parse};
 use crate::peer::replication::{
-    ByTraffic, CallResult, EXCHANGE_CALLS_MAX, Exchange, ReplicaCall, ReplicaRequest, ReplicaResponse,
+    ByTraffic, CallResult, EXCHANGE_CALLS_MAX, Exchange, ReplicaCall, ReplicaRequest, ReplicaResponse, Traffic,
 };
 
 impl PartitionRegistry {
     /// Answers an exchange.
-    pub(crate) async fn answer_peer(&self, request: &PeerRequest) -> PeerBody {
+    pub(crate) async fn answer_peer(self: &Arc<Self>, request: &PeerRequest) -> PeerBody {
         let (result, batches) = match self.exchange(request).await {
             Ok((results, batches)) => (Ok(message::frame(&results, &[])), batches),
             Err(error) => (Err(error), Vec::new()),
@@ -22,7 +24,7 @@ impl PartitionRegistry {
         PeerBody(std::iter::once(BodyPart::Bytes(head)).chain(batches).collect())
     }
 
-    async fn exchange(&self, request: &PeerRequest) -> Result<(Vec<CallResult>, Vec<BodyPart>), PeerError> {
+    async fn exchange(self: &Arc<Self>, request: &PeerRequest) -> Result<(Vec<CallResult>, Vec<BodyPart>), PeerError> {
         if request.to != self.context.links.node() {
             return Err(PeerError::NotMe);
         }
@@ -48,31 +50,31 @@ impl PartitionRegistry {
         let mut total = ByTraffic::default();
         while results.len() < EXCHANGE_CALLS_MAX {
             let Some(ready) = session.take(total) else { break };
-            let (response, stored) = self.respond(&ready).await;
+            let traffic = ready.traffic;
+            let reading = read(self.find(&ready.request), ready);
+            let Ready { call, response, batches: stored, .. } = if traffic == Traffic::InSync {
+                reading.await
+            } else {
+                // Old records may have to come from the disk, and the other results must not wait for that.
+                let mut reading = reading.boxed();
+                let Some(ready) = (&mut reading).now_or_never() else {
+                    session.finish_in_background(reading);
+                    continue;
+                };
+                ready
+            };
+
+            let response = response.unwrap_or(ReplicaResponse::NotLeading);
             let bytes = stored.as_ref().map_or(0, |stored| usize::try_from(stored.bytes()).unwrap_or(usize::MAX));
-            results.push(CallResult { call: ready.call, response, bytes, traffic: ready.traffic });
+            results.push(CallResult { call, response, bytes, traffic });
             batches.extend(stored.filter(|_| bytes > 0).inspect(count_sent));
-            total[ready.traffic as usize] += bytes;
-            session.note_sent(ready.traffic, bytes);
+            total[traffic as usize] += bytes;
+            session.note_sent(traffic, bytes);
         }
         Ok((results, batches))
     }
 
-    async fn respond(&self, ready: &Ready) -> (ReplicaResponse, Option<BodyPart>) {
-        match (ready.response, ready.request.call, self.find(&ready.request)) {
-            (None, ReplicaCall::Fetch { ends, trouble, .. }, Some(partition)) => partition
-                .read_for_follower(ready.request.leader_epoch, ends.log_end, trouble)
-                .await
-                .unwrap_or((ReplicaResponse::Failed, None)),
-            (None, ReplicaCall::Producers, Some(partition)) => partition
-                .producers_for_follower(ready.request.leader_epoch)
-                .await
-                .unwrap_or((ReplicaResponse::Failed, None)),
-            (response, ..) => (response.unwrap_or(ReplicaResponse::NotLeading), None),
-        }
-    }
-
-    fn called(&self, request: &ReplicaRequest) -> Called {
+    fn called(self: &Arc<Self>, request: &ReplicaRequest) -> Called {
         if let Some(partition) = self.find(request) {
             return Called::Open(partition);
         }
@@ -81,16 +83,28 @@ impl PartitionRegistry {
         }
 
         let known = self.metadata.borrow().version;
-        let mut applied = self.version.subscribe();
-        Called::Opening(Box::pin(async move {
-            // An error means that the node has stopped.
-            let _ = applied.wait_for(|version| *version >= known).await;
-        }))
+        let registry = Arc::clone(self);
+        let id = (request.topic, request.partition);
+        Called::Opening(Box::pin(async move { registry.wait_for_replica(id, known).await }))
     }
 
     fn find(&self, request: &ReplicaRequest) -> Option<Arc<Partition>> {
         self.replica(request.topic, request.partition)
     }
+}
+
+/// Gives a call its response from the log, unless it has one or its partition is gone.
+async fn read(partition: Option<Arc<Partition>>, ready: Ready) -> Ready {
+    let epoch = ready.request.leader_epoch;
+    let result = match (ready.response, ready.request.call, partition) {
+        (None, ReplicaCall::Fetch { ends, trouble, .. }, Some(partition)) => {
+            partition.read_for_follower(epoch, ends.log_end, trouble).await
+        }
+        (None, ReplicaCall::Producers, Some(partition)) => partition.producers_for_follower(epoch).await,
+        _ => return ready,
+    };
+    let (response, batches) = result.unwrap_or((ReplicaResponse::Failed, None));
+    Ready { response: Some(response), batches, ..ready }
 }
 
 /// Counts batches in memory. The connection counts those that it sends from files.

@@ -13,9 +13,13 @@ use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::partition::{OnlineNode, Partition};
+use crate::peer::body::BodyPart;
 use crate::peer::replication::{
-    ByTraffic, EXCHANGE_WAIT_MAX, ReplicaCall, ReplicaRequest, ReplicaResponse, SessionId, Traffic,
+    ByTraffic, Credit, EXCHANGE_WAIT_MAX, ReplicaCall, ReplicaRequest, ReplicaResponse, SessionId, Traffic,
 };
+
+/// The most reads of a session that run in the background, or whose results wait to be sent.
+const BACKGROUND_READS_MAX: usize = 4;
 
 /// The partition of a call.
 pub(super) enum Called {
@@ -33,6 +37,7 @@ pub(super) struct Ready {
     pub(super) request: ReplicaRequest,
     /// `None` if the log has to be read for it.
     pub(super) response: Option<ReplicaResponse>,
+    pub(super) batches: Option<BodyPart>,
     pub(super) traffic: Traffic,
 }
 
@@ -51,13 +56,23 @@ struct Calls {
 #[derive(Debug, Default)]
 struct Unread {
     calls: VecDeque<Ready>,
+    /// The number of reads that run in the background.
+    running: usize,
+    /// The results of such reads.
+    finished: VecDeque<Ready>,
     sent_bytes: u64,
     credit: u64,
 }
 
 impl Unread {
     fn can_send(&self) -> bool {
-        !self.calls.is_empty() && self.sent_bytes < self.credit
+        let can_read = !self.calls.is_empty() && self.running < BACKGROUND_READS_MAX;
+        (can_read || !self.finished.is_empty()) && self.sent_bytes < self.credit
+    }
+
+    /// Finished reads come first, so that no new read starts while their results take memory.
+    fn pop(&mut self) -> Option<Ready> {
+        self.finished.pop_front().or_else(|| self.calls.pop_front())
     }
 }
 
@@ -134,7 +149,7 @@ impl FetchSession {
                     Some(_) => &mut calls.answered,
                     None => &mut calls.unread[traffic as usize].calls,
                 };
-                queue.push_back(Ready { call, request, response, traffic });
+                queue.push_back(Ready { call, request, response, batches: None, traffic });
                 drop(calls);
                 session.changes.send_replace(());
             }
@@ -144,11 +159,12 @@ impl FetchSession {
 
     /// Takes the credit of an exchange. Then waits until a result can be sent, until the next exchange arrives, or for
     /// [`EXCHANGE_WAIT_MAX`].
-    pub(super) async fn wait(&self, credit: ByTraffic<u64>) {
+    pub(super) async fn wait(&self, credit: ByTraffic<Credit>) {
         let number = {
             let mut calls = self.calls.lock();
             for (unread, credit) in calls.unread.iter_mut().zip(credit) {
-                unread.credit = unread.credit.max(credit);
+                unread.sent_bytes = unread.sent_bytes.max(credit.received);
+                unread.credit = unread.credit.max(credit.received.saturating_add(credit.window));
             }
             calls.exchanges += 1;
             calls.exchanges
@@ -162,9 +178,27 @@ impl FetchSession {
         let _ = timeout(EXCHANGE_WAIT_MAX, changes.wait_for(is_over)).await;
     }
 
+    /// Completes the read for a replica that catches up, so that a later response carries its result.
+    pub(super) fn finish_in_background(self: &Arc<Self>, read: BoxFuture<'static, Ready>) {
+        self.calls.lock().unread[Traffic::CatchUp as usize].running += 1;
+        let session = Arc::downgrade(self);
+        spawn(async move {
+            let ready = read.await;
+            let Some(session) = session.upgrade() else { return };
+
+            let mut calls = session.calls.lock();
+            let unread = &mut calls.unread[Traffic::CatchUp as usize];
+            unread.running -= 1;
+            unread.finished.push_back(ready);
+            drop(calls);
+            session.changes.send_replace(());
+        });
+    }
+
     /// Counts batches against the credit.
     pub(super) fn note_sent(&self, traffic: Traffic, bytes: usize) {
-        self.calls.lock().unread[traffic as usize].sent_bytes += bytes as u64;
+        let unread = &mut self.calls.lock().unread[traffic as usize];
+        unread.sent_bytes = unread.sent_bytes.saturating_add(bytes as u64);
     }
 
     /// Takes the next call for a response that has `bytes` of batches so far.
@@ -183,7 +217,7 @@ impl FetchSession {
             _ => Traffic::ALL,
         };
         let ready = match order.into_iter().find(fits).filter(|_| calls.answered.is_empty()) {
-            Some(traffic) => calls.unread[traffic as usize].calls.pop_front(),
+            Some(traffic) => calls.unread[traffic as usize].pop(),
             None => calls.answered.pop_front(),
         }?;
 
@@ -203,9 +237,10 @@ mod tests {
 
     const MIB: usize = 1 << 20;
 
-    /// Each kind has a backlog of calls for 1 MiB, and a call without batches has arrived last.
-    #[test]
-    fn each_traffic_has_its_credit_and_its_part_of_a_response() {
+    /// Each kind has a backlog of calls for 1 MiB, and a call without batches has arrived last. The leader has
+    /// restarted, so it has not counted what the follower has received before.
+    #[tokio::test]
+    async fn each_traffic_has_its_credit_and_its_part_of_a_response() {
         let request = ReplicaRequest {
             topic: TopicId::new(uuid::Uuid::nil()),
             partition: PartitionIndex::new(0),
@@ -215,14 +250,16 @@ mod tests {
         for (credit_mib, expected_mib) in [([0, 0], [0, 0]), ([3, 0], [3, 0]), ([0, 99], [0, 2]), ([99, 99], [8, 2])] {
             let id = SessionId { online_since: 0, number: 0 };
             let session = FetchSessions::default().get(NodeId::new(1), id).unwrap();
-            let mut calls = session.calls.lock();
-            for (traffic, mib) in Traffic::ALL.into_iter().zip(credit_mib) {
-                let backlog = (0..20).map(|call| Ready { call, request, response: None, traffic }).collect();
-                calls.unread[traffic as usize] = Unread { calls: backlog, sent_bytes: 0, credit: (mib * MIB) as u64 };
+            let mut calls = Calls::default();
+            for traffic in Traffic::ALL {
+                let backlog =
+                    (0..20).map(|call| Ready { call, request, response: None, batches: None, traffic }).collect();
+                calls.unread[traffic as usize].calls = backlog;
             }
             let response = Some(ReplicaResponse::NotLeading);
-            calls.answered.push_back(Ready { call: 20, request, response, traffic: Traffic::CatchUp });
-            drop(calls);
+            calls.answered.push_back(Ready { call: 20, request, response, batches: None, traffic: Traffic::CatchUp });
+            *session.calls.lock() = calls;
+            session.wait(credit_mib.map(|mib| Credit { received: 1 << 30, window: (mib * MIB) as u64 })).await;
 
             let mut bytes = ByTraffic::default();
             assert_eq!(session.take(bytes).unwrap().response, response);

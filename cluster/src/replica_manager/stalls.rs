@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use tidegate_model::metadata::command::PartitionId;
 use tidegate_model::metadata::image::{MetadataImage, PartitionState};
-use tidegate_types::Offset;
+use tidegate_types::{Offset, PartitionIndex, TopicPartition};
 use tokio::time::Instant;
 
-use super::registry::PartitionRegistry;
+use super::registry::{PartitionRegistry, Slot};
 use crate::faults::FaultKind;
 use crate::limits::{Limit, LimitKind, LimitStatus};
 
@@ -30,7 +30,8 @@ pub(crate) struct Progress(HashMap<PartitionId, LastEnd>);
 
 #[derive(Debug, Clone, Copy)]
 struct LastEnd {
-    end: Offset,
+    /// `None` while the log is not open.
+    end: Option<Offset>,
     since: Instant,
 }
 
@@ -63,32 +64,43 @@ impl PartitionRegistry {
         let before = std::mem::take(behind);
         let mut stalled = Vec::new();
         for (topic, open) in self.topics.load().iter() {
-            for (index, partition) in open.slots.iter().filter_map(|(index, slot)| Some((*index, slot.partition()?))) {
-                let should_copy = open.topic.partition(index).is_some_and(|state| self.should_catch_up(&image, state));
-                if !should_copy || CAUSES.iter().any(|cause| self.faults.has(*cause, *topic, index)) {
+            for (index, state) in (0..).map(PartitionIndex::new).zip(&open.topic.partitions) {
+                let end = match open.slots.get(&index) {
+                    Some(Slot::Open(partition))
+                        if self.should_catch_up(&image, state) && !self.links().is_throttled(partition.id(), now) =>
+                    {
+                        Some(partition.offsets().log_end)
+                    }
+                    None if self.is_replica(&open.topic, index) => None,
+                    _ => continue,
+                };
+                if CAUSES.iter().any(|cause| self.faults.has(*cause, *topic, index)) {
                     continue;
                 }
 
-                let end = partition.offsets().log_end;
                 let last = before.get(&(*topic, index)).copied().filter(|last| last.end == end);
                 let last = last.unwrap_or(LastEnd { end, since: now });
                 behind.insert((*topic, index), last);
                 if now - last.since >= REPLICA_STALL {
-                    stalled.push((self.faults.reporter(*topic, partition.id().clone()), (*topic, index), end));
+                    let id = TopicPartition { topic: open.topic.name.clone(), partition: index };
+                    stalled.push((self.faults.reporter(*topic, id), (*topic, index), end));
                 }
             }
         }
 
-        let detail = |end| format!("it is out of sync, and has stayed at offset {end} for more than a minute");
+        let detail = |end: &Option<Offset>| match end {
+            Some(end) => format!("it is out of sync, and has stayed at offset {end} for more than a minute"),
+            None => "it has waited for more than a minute for the node to open its log".to_owned(),
+        };
         let raised = stalled.iter().filter(|(reporter, _, end)| reporter.raise(FaultKind::ReplicaStalled, detail(end)));
         if let partitions @ 1.. = raised.count() {
-            tracing::warn!(partitions, "replicas are out of sync and copy nothing; the node's health lists them");
+            tracing::warn!(partitions, "replicas make no progress; the node's health lists them");
         }
         let count = self.faults.retain(FaultKind::ReplicaStalled, &stalled.iter().map(|(_, id, _)| *id).collect());
         metrics::gauge!("tidegate_replicas_stalled").set(count as f64);
     }
 
-    /// Whether this node's replica is out of sync, and neither a throttle nor a known fault of a node keeps it so.
+    /// Whether this node's replica is out of sync, and no known fault of a node keeps it so.
     fn should_catch_up(&self, image: &MetadataImage, state: &PartitionState) -> bool {
         let me = self.config.node_id;
         let is_online = |node| image.online_since(node).is_some();
@@ -96,23 +108,25 @@ impl PartitionRegistry {
             && state.replicas.contains(&me)
             && is_online(me)
             && state.leader.is_some_and(is_online)
-            && state.moving.as_ref().is_none_or(|moving| image.throttle_of(moving.reassignment).is_none())
             && self.store.why_full().is_none()
     }
 
-    /// The status of the node's limits. For the limits of partitions, it has the largest use and all waiters.
+    /// The status of the node's limits. If a kind has several, it has the use of the fullest one and all waiters.
     fn limit_statuses(&self, now: Instant) -> BTreeMap<LimitKind, LimitStatus> {
         let mut statuses = BTreeMap::<_, LimitStatus>::new();
         let mut add = |limit: &Limit| {
             let LimitStatus { used, size, waiters, longest_wait } = limit.status(now);
             let all = statuses.entry(limit.kind()).or_default();
-            all.used = all.used.max(used);
-            all.size = size;
+            if all.size == 0 || used as u128 * all.size as u128 > all.used as u128 * size as u128 {
+                all.used = used;
+                all.size = size;
+            }
             all.waiters += waiters;
             all.longest_wait = all.longest_wait.max(longest_wait);
         };
 
         self.limits().all().for_each(&mut add);
+        Limit::all_with_metrics().iter().for_each(&mut add);
         for open in self.topics.load().values() {
             open.slots.values().filter_map(|slot| slot.partition()).flat_map(|it| it.limits()).for_each(&mut add);
         }

@@ -94,12 +94,13 @@ impl PartitionRegistry {
     }
 
     /// Waits until all replicas of metadata `version` are open, and have begun its roles or later ones.
+    #[cfg(test)]
     pub(crate) async fn wait_for_roles(&self, version: u64) {
         self.wait_for_version(version).await;
         self.wait_for_open_roles(version).await;
     }
 
-    /// As [`PartitionRegistry::wait_for_roles`], but only for the partitions that are open already.
+    /// Waits until the partitions that are open already have begun the roles of metadata `version`, or later ones.
     pub(crate) async fn wait_for_open_roles(&self, version: u64) {
         self.wait_for_assignments(version).await;
         for (topic, partition) in self.all_open() {

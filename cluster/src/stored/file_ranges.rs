@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tidegate_model::error::Error;
-use tidegate_model::tasks::run_blocking;
+use tidegate_model::tasks::run_read;
 use tidegate_storage::FileRange;
 
 use crate::limits::Limit;
@@ -59,7 +59,7 @@ impl FileRanges {
     pub(crate) async fn load(&self) -> std::io::Result<()> {
         for range in self.pieces(u64::MAX) {
             if !range.is_cached()? {
-                run_blocking(move || range.load()).await??;
+                run_read(move || range.load()).await??;
             }
         }
         Ok(())

@@ -4,4 +4,4 @@ mod file_ranges;
 pub(crate) mod read;
 
 pub use self::file_ranges::{FileRanges, Pieces};
-pub(crate) use self::read::{Batches, ReadRange, blocking, find, find_records, read};
+pub(crate) use self::read::{Batches, ReadRange, blocking, find, find_records, read, read_blocking};

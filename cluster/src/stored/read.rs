@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use tidegate_model::error::Error;
-use tidegate_model::tasks::run_blocking;
+use tidegate_model::tasks::{run_blocking, run_read};
 use tidegate_storage::{Isolation, Located, LogReader, ReadMode, ReadResult};
 use tidegate_types::Offset;
 
@@ -181,7 +181,7 @@ async fn find_with<T: Batches>(
     if matches!(found, Found::WouldBlock) {
         metrics::counter!("tidegate_cold_reads_total").increment(1);
         let reader = reader.clone();
-        found = blocking(move || find(&reader, ReadMode::Blocking)).await?;
+        found = read_blocking(move || find(&reader, ReadMode::Blocking)).await?;
     }
     match found {
         Found::Batches(batches, next_offset) => Ok(Some((batches, next_offset))),
@@ -190,12 +190,19 @@ async fn find_with<T: Batches>(
     }
 }
 
-/// Runs `work` on a thread that may wait for the disk.
+/// Runs `read` on one of the threads for reads.
+pub(crate) async fn read_blocking<T: Send + 'static>(
+    read: impl FnOnce() -> Result<T, tidegate_storage::Error> + Send + 'static,
+) -> Result<T, Error> {
+    Ok(run_read(read).await.map_err(|error| Error::Internal(format!("a read was cancelled: {error}")))??)
+}
+
+/// Runs the node's own `work` on a thread that may wait for the disk.
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, tidegate_storage::Error> + Send + 'static,
 ) -> Result<T, Error> {
     match run_blocking(work).await {
         Ok(result) => Ok(result?),
-        Err(error) => Err(Error::Internal(format!("a read was cancelled: {error}"))),
+        Err(error) => Err(Error::Internal(format!("work on the disk was cancelled: {error}"))),
     }
 }

@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::forward::{Leaders, Log, Logs};
+use crate::limits::Limit;
 use crate::standing::Standing;
 
 /// The parts of the node that reads use.
@@ -16,6 +17,8 @@ use crate::standing::Standing;
 pub(crate) struct FetchContext {
     pub(crate) leaders: Arc<Leaders>,
     pub(crate) logs: Logs,
+    /// The whole limit for responses, in which the node's own reads count.
+    pub(crate) memory: Limit,
     pub(crate) standing: Arc<Standing>,
     /// Cancelled when the node begins to stop.
     pub(crate) draining: CancellationToken,

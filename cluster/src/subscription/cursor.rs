@@ -6,6 +6,7 @@ use tidegate_types::{BatchHeader, Offset};
 use super::fetched::{Fetched, ReadBound};
 use super::position::StartPosition;
 use crate::forward::{Leaders, Log};
+use crate::limits::Limit;
 use crate::partition::{Found, PartitionOffsets};
 use crate::stored::{Batches, ReadRange};
 
@@ -43,6 +44,7 @@ impl Cursor {
         max_bytes: usize,
         max_offsets: Option<u64>,
         leaders: &Leaders,
+        memory: &Limit,
     ) -> Result<Option<Fetched<T>>, Error> {
         let offsets = self.partition.offsets();
         // The log start is taken before the read: the records lie above it, whatever is trimmed meanwhile.
@@ -52,12 +54,12 @@ impl Cursor {
         let to = max_offsets.and_then(|count| self.next.checked_add(count)).map_or(end, |used_end| used_end.min(end));
         let mut range = ReadRange { from: self.next, to, max_bytes, isolation: bound.isolation() };
 
-        let mut found = self.partition.read::<T>(range, leaders).await?;
+        let mut found = self.partition.read::<T>(range, leaders, memory).await?;
         range.to = end;
         // Compaction has removed the batches of these offsets, or markers have taken some of them.
         let is_short = |found: &mut Found<T>| found.next == self.next || headers(found).any(|it| it.is_control());
         if to < end && found.take_if(is_short).is_some() {
-            found = Box::pin(self.partition.read(range, leaders)).await?;
+            found = Box::pin(self.partition.read(range, leaders, memory)).await?;
         }
 
         for _ in 0..EMPTY_READS_MAX {
@@ -65,7 +67,7 @@ impl Cursor {
             let Some(empty) = found.take_if(|found| goes_on(found.next) && has_only_markers(found)) else { break };
             range.from = empty.next;
             drop(empty);
-            found = Box::pin(self.partition.read(range, leaders)).await?;
+            found = Box::pin(self.partition.read(range, leaders, memory)).await?;
         }
 
         Ok(found.map(|Found { batches, next, is_verified }| {

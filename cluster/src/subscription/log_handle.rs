@@ -19,6 +19,7 @@ use super::context::FetchContext;
 use super::fetched::ReadBound;
 use super::position::{OffsetReset, StartPosition, resolve};
 use crate::forward::Log;
+use crate::limits::Limit;
 use crate::partition::Found;
 use crate::stored::ReadRange;
 
@@ -212,14 +213,15 @@ impl LogHandle {
 
     /// Reads up to `max_bytes` of acknowledged batches, but at least one, and the offset after them. `None` if `from`
     /// has been deleted. A read ends before the next hole. Aborted batches are left out, so there may be none.
+    /// The batches count in `memory` until they are dropped.
     ///
     /// # Errors
     /// [`Error::Overloaded`], [`Error::TopicNotFound`], [`Error::LeaderUnavailable`], or the disk's.
-    pub async fn read(&self, from: Offset, max_bytes: usize) -> Result<Option<(Bytes, Offset)>, Error> {
+    pub async fn read(&self, from: Offset, max_bytes: usize, memory: &Limit) -> Result<Option<(Bytes, Offset)>, Error> {
         let hole = self.history.holes(self.version.partition, from).iter().find(|hole| hole.start > from);
         let end = self.readable()?.end.min(hole.map_or(Offset::MAX, |hole| hole.start));
         let range = ReadRange { from, to: end, max_bytes, isolation: self.version.bound.isolation() };
-        let found = self.partition.read::<Bytes>(range, &self.context.leaders).await;
+        let found = self.partition.read::<Bytes>(range, &self.context.leaders, memory).await;
         // If the read has passed nothing, compaction has removed all records up to the end.
         let to_end =
             |Found { batches, next, .. }: Found<Bytes>| (batches, if next > from { next } else { end.max(from) });

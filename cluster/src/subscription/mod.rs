@@ -36,12 +36,15 @@ pub use self::position::{OffsetAnswer, OffsetQuery, OffsetReset, StartPosition};
 pub(crate) use self::position::{answer, resolve};
 use crate::fetch_wait::FetchWait;
 use crate::forward::Log;
+use crate::limits::Limit;
 use crate::stored::{Batches, FileRanges};
 
 /// Reads on from a position in each of its partitions.
 #[derive(Debug)]
 pub struct Subscription {
     context: Arc<FetchContext>,
+    /// Counts the batches that are read.
+    memory: Limit,
     reset: OffsetReset,
     bound: ReadBound,
     cursors: Vec<Cursor>,
@@ -68,6 +71,7 @@ impl Subscription {
     /// [`Error::OffsetOutOfRange`], or the disk's.
     pub(crate) async fn new(
         context: Arc<FetchContext>,
+        memory: &Limit,
         from: Vec<(Log, StartPosition)>,
         reset: OffsetReset,
         bound: ReadBound,
@@ -84,6 +88,7 @@ impl Subscription {
         }
         Ok(Self {
             context,
+            memory: memory.clone(),
             reset,
             bound,
             cursors,
@@ -289,7 +294,10 @@ impl Subscription {
             else {
                 break;
             };
-            match self.cursors[index].read::<T>(self.bound, left, limits.max_offsets, &self.context.leaders).await {
+            match self.cursors[index]
+                .read::<T>(self.bound, left, limits.max_offsets, &self.context.leaders, &self.memory)
+                .await
+            {
                 // Only deleted records are left below the bound. The partition is read again when it changes.
                 Ok(Some(fetched)) if fetched.next_offset == fetched.start => self.set_available(index, 0),
                 Ok(Some(fetched)) => {

@@ -7,7 +7,7 @@ use std::any::Any;
 use std::io;
 use std::ops::{ControlFlow, Range};
 use std::os::fd::BorrowedFd;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use tidegate_types::limits::BATCH_HEADER_BYTES;
 use tidegate_types::{BatchError, BatchHeader, Offset};
@@ -27,8 +27,8 @@ pub struct FileRange {
     file: Arc<dyn File>,
     position: u64,
     bytes: u64,
-    /// Whether the file belongs to a sealed segment. The log itself does not keep such a file open.
-    is_sealed: bool,
+    /// The segment, if it was the active one. The log itself does not keep the files of sealed segments open.
+    active: Option<Weak<OpenSegment>>,
     _guard: Option<Arc<dyn Any + Send + Sync>>,
 }
 
@@ -41,13 +41,22 @@ const AHEAD_BYTES: u64 = 4 << 20;
 const SCRATCH_BYTES: usize = 128 << 10;
 
 impl FileRange {
-    fn new(segment: &Segment, opened: &OpenSegment, position: u64, bytes: u64) -> Self {
-        Self { file: Arc::clone(&opened.file), position, bytes, is_sealed: segment.is_sealed(), _guard: None }
+    fn new(segment: &Segment, opened: &Arc<OpenSegment>, position: u64, bytes: u64) -> Self {
+        let active = (!segment.is_sealed()).then(|| Arc::downgrade(opened));
+        Self { file: Arc::clone(&opened.file), position, bytes, active, _guard: None }
     }
 
     /// The number of files that only these ranges may keep open. The ranges are in the order of their log.
     pub fn sealed_files(ranges: &[Self]) -> usize {
-        ranges.chunk_by(Self::shares_file_with).filter(|ranges| ranges[0].is_sealed).count()
+        ranges.chunk_by(Self::shares_file_with).filter(|ranges| ranges[0].active.is_none()).count()
+    }
+
+    /// The number of files that were active segments when the ranges were found, and that their logs have closed since.
+    pub fn released_files<'r>(ranges: impl Iterator<Item = &'r Self>) -> usize {
+        let mut released = Vec::from_iter(ranges.filter_map(|range| range.active.as_ref()));
+        released.retain(|segment| segment.strong_count() == 0);
+        released.dedup_by(|a, b| a.ptr_eq(b));
+        released.len()
     }
 
     /// The same range, which also keeps `guard` for as long as it or a part of it keeps the file.

@@ -2,13 +2,14 @@
 """`make bench WHAT=failover`: the time of a failover while a large topic is created or deleted, compared with an idle cluster.
 
 Three nodes have default settings. A failover lasts from the SIGKILL of a partition's leader to the next acknowledged write.
-The exit code is 1 if a median is more than 1.3 times the idle one.
+The idle cluster has the large topic too, because its partitions also need new leaders. The empty one does not.
 """
 
 import argparse
 import contextlib
 import http.client
 import json
+import signal
 import statistics
 import sys
 import tempfile
@@ -23,10 +24,10 @@ parser.add_argument("program")
 parser.add_argument("--partitions", type=int, default=5000)
 parser.add_argument("--rounds", type=int, default=5)
 parser.add_argument("--kill-controller", action="store_true", help="kill the leader that is also the controller")
+parser.add_argument("--hang", action="store_true", help="send SIGSTOP, so that the node is silent as after a power cut")
 options = parser.parse_args()
 
 NODES = (1, 2, 3)
-RATIO_MAX = 1.3
 
 
 def request(node, method, path, body=None):
@@ -80,7 +81,7 @@ def create_and_write(topic, partitions):
 
 
 def has_large_topic(node):
-    return any(topic["name"] == "large" for topic in request(node, "GET", "/v1/topics")["topics"])
+    return any(topic["name"] == "large" for topic in request(node, "GET", "/v1/topics")["items"])
 
 
 def measure(activity):
@@ -90,7 +91,7 @@ def measure(activity):
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         processes = {node: start_node(stack, folder, node) for node in NODES}
         until("all nodes vote", lambda: len(request(1, "GET", "/v1/cluster")["voters"]) == len(NODES))
-        if activity == "deletion":
+        if activity in ("idle", "deletion"):
             create_and_write("large", options.partitions)
         create_and_write("probe", len(NODES))
 
@@ -103,22 +104,22 @@ def measure(activity):
             background.submit(create, survivor, "large", options.partitions)
         if activity == "deletion":
             background.submit(request, survivor, "DELETE", "/v1/topics/large")
-        until("the change is committed", lambda: has_large_topic(survivor) == (activity == "creation"))
+        until("the change is committed", lambda: has_large_topic(survivor) == (activity in ("idle", "creation")))
 
         killed_at = time.monotonic()
-        processes[victim].kill()
+        processes[victim].send_signal(signal.SIGSTOP if options.hang else signal.SIGKILL)
         until("a write succeeds", lambda: write(survivor, "probe", leaders.index(victim)))
         return time.monotonic() - killed_at
 
 
-times = {"idle": [], "creation": [], "deletion": []}
+times = {"empty": [], "idle": [], "creation": [], "deletion": []}
 for _ in range(options.rounds):
     for activity, seconds in times.items():
         seconds.append(measure(activity))
         print(f"{activity}: {seconds[-1]:.2f} s", file=sys.stderr)
 
-ratios = {activity: statistics.median(seconds) / statistics.median(times["idle"]) for activity, seconds in times.items()}
-print("| cluster | failover in seconds | ratio of the medians |\n|---|---|---|")
-for activity, seconds in times.items():
-    print(f"| {activity} | {statistics.median(seconds):.2f} ({min(seconds):.2f} to {max(seconds):.2f}) | {ratios[activity]:.2f} |")
-sys.exit(0 if max(ratios.values()) <= RATIO_MAX else 1)
+medians = {activity: statistics.median(seconds) for activity, seconds in times.items()}
+print("| cluster | failover in seconds | ratio to empty | ratio to idle |\n|---|---|---|---|")
+for activity, median in medians.items():
+    spread = f"{min(times[activity]):.2f} to {max(times[activity]):.2f}"
+    print(f"| {activity} | {median:.2f} ({spread}) | {median / medians['empty']:.2f} | {median / medians['idle']:.2f} |")

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tidegate_tests::endpoint::{Endpoint, Pushed, Reply};
 use tidegate_tests::guarded::{Caller, Guarded};
 use tidegate_tests::process::Process;
-use tidegate_tests::{http, oracle};
+use tidegate_tests::{http, oracle, wait};
 
 use super::{NULL, Queue, fill, header, produce, start, values};
 
@@ -114,6 +114,29 @@ fn an_endpoint_that_hangs_slows_only_its_own_queue() {
         .until(&json!({"totals/acknowledged": 70}));
     assert_eq!(hanging.requests().len(), 52);
     http::await_metric(node.address(), "tidegate_in_flight_bytes", 0).unwrap();
+}
+
+/// Pushes may have 18 connections. The records go on arriving, so no queue's connection stays idle.
+#[test]
+fn more_queues_than_connections_take_turns() {
+    const QUEUES: usize = 24;
+    let data = tempfile::tempdir().unwrap();
+    let node = Process::start_after("ulimit -n 400", data.path(), &[]).unwrap();
+    let caller = Caller::anonymous(node.address());
+    caller.must("PUT", "/v1/topics/t", &json!({"partitions": 1})).unwrap();
+    let endpoints = [(); QUEUES].map(|()| Endpoint::start(|_| DONE).unwrap());
+    for (number, endpoint) in endpoints.iter().enumerate() {
+        let settings = json!({"max_deliveries": 1, "dead_letter_topic": "", "push": {"url": endpoint.url()}});
+        Queue::create(&caller, &format!("q{number}"), &settings);
+    }
+
+    let mut records = 0;
+    wait::until("each endpoint gets records", || {
+        fill(&caller, 1);
+        records += 1;
+        endpoints.iter().all(|endpoint| endpoint.requests().len() >= 3)
+    });
+    endpoints.iter().for_each(|endpoint| assert_eq!(endpoint.until_requests(records).len(), records));
 }
 
 #[test]

@@ -72,3 +72,25 @@ fn pushes_and_dead_letters_count_in_the_quotas_of_their_user() {
         queue.until(&json!({&total: 2}));
     }
 }
+
+/// The dead-letter topic refuses the record because of its size.
+#[test]
+fn a_dead_letter_that_is_not_written_uses_no_quota() {
+    let node = start();
+    let user = node.admin.user("ann", &["allow all topic *", "allow all group *"]).unwrap();
+    user.must("PUT", "/v1/topics/dead", &json!({"partitions": 1})).unwrap();
+    let endpoint = Endpoint::start(|_| Some((500, &[]))).unwrap();
+    Queue::create(
+        &user,
+        "q",
+        &json!({"max_deliveries": 1, "dead_letter_topic": "dead", "push": {"url": endpoint.url()}}),
+    );
+    user.must("PATCH", "/v1/topics/dead", &json!({"config": {"max.message.bytes": "2000"}})).unwrap();
+    let quota = json!({"principal": "User:ann", "rate": {"bytes_in_per_second": 100}});
+    node.admin.must("PUT", "/v1/security/quotas", &quota).unwrap();
+
+    produce(&node.admin, &json!([{"value": "x".repeat(100_000)}]));
+    let queue = Queue::named(&node.admin, "q");
+    wait::until("the write fails", || queue.call("GET", "", &NULL).text().contains("is not written"));
+    fill(&user, 1);
+}

@@ -238,3 +238,43 @@ fn groups_leave_room_for_others() {
         [true, false]
     );
 }
+
+#[test]
+fn the_filters_of_long_polls_and_queues_count() {
+    let (node, [greedy, _]) = two_users(&[]);
+    let poll = Request::get("/v1/topics/t/partitions/0/records?at=latest&max_wait_ms=55000&contains=x");
+    let poll = poll.header("authorization", format!("Bearer {}", greedy.token));
+    let mut connection = connect(greedy.address).unwrap();
+    connection.write_all(&poll.bytes(greedy.address)).unwrap();
+    holds(&node, "filter_bytes", 256 << 10..);
+
+    greedy.must("PUT", "/v1/queues/q", &json!({"topics": ["t"], "filter": "text.matches('a+')"})).unwrap();
+    holds(&node, "queue_bytes", 512 << 10..);
+}
+
+/// The client grants a window of one byte, so the body stays on the node.
+#[test]
+fn a_small_response_counts_over_http2() {
+    let (node, [greedy, _]) = two_users(&[]);
+    greedy.must("PUT", "/v1/topics/wide", &json!({"partitions": 30})).unwrap();
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+    let builder = tidegate_tests::http::library().no_proxy().http2_prior_knowledge();
+    let client = builder.http2_initial_stream_window_size(1).build().unwrap();
+
+    let request = client.get(format!("http://{}/v1/topics/wide", greedy.address)).bearer_auth(&greedy.token);
+    let _unread = runtime.block_on(async { request.send().await.unwrap() });
+    holds(&node, "response_bytes", 1 << 10..64 << 10);
+}
+
+/// The queues were small when they were created.
+#[test]
+#[ignore = "make test-long"]
+fn a_topic_cannot_grow_beyond_the_room_of_its_queues() {
+    let (_node, [greedy, _]) = two_users(&[]);
+    for number in 0..1_100 {
+        let settings = json!({"topics": ["t"], "dead_letter_topic": ""});
+        greedy.must("PUT", &format!("/v1/queues/q{number}"), &settings).unwrap();
+    }
+    let refusal = greedy.call("PATCH", "/v1/topics/t", &json!({"partitions": 1_700})).unwrap();
+    assert!(refusal.text().contains("the queues that read this topic"), "{}", refusal.status);
+}

@@ -7,7 +7,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, maybe_done};
+use futures_util::future::{BoxFuture, OptionFuture, maybe_done};
 use futures_util::stream::FuturesOrdered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use kafka_protocol::ResponseError;
@@ -38,6 +38,8 @@ pub(super) const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 const IDLE_TIMEOUT: Duration = Duration::from_mins(10);
 /// The produces of one connection that wait for their acknowledgements.
 const PIPELINED_MAX: usize = 64;
+/// A request up to this size, such as a heartbeat, does not queue behind a large one while there is room for it.
+const SMALL_REQUEST_BYTES: usize = 16 << 10;
 /// A response up to this size needs no permit.
 const SMALL_RESPONSE_BYTES: usize = 64 << 10;
 
@@ -259,7 +261,11 @@ impl<'c> Conversation<'c> {
         let is_fetch = request.key == ApiKey::Fetch;
         if !is_fetch && !is_query(request.key) {
             // The request has had its effect. Its response now counts where the next ones of its kind are admitted.
-            let kind = if request.key == ApiKey::ShareFetch { LimitKind::Responses } else { LimitKind::KafkaRequests };
+            let kind = match request.key {
+                ApiKey::ShareFetch => LimitKind::Responses,
+                key if waits_for_members(key) => LimitKind::KafkaJoins,
+                _ => LimitKind::KafkaRequests,
+            };
             memory.push(context.gateway.limit(kind).overdraw(bytes));
             return Ok(body);
         }
@@ -291,21 +297,35 @@ impl<'c> Conversation<'c> {
         }
 
         let caller = &context.gateway;
-        let in_flight = self.wait_for_quota(caller, request.key).await?;
+        // A large frame holds memory, so it must not wait without end.
+        let deadline = (frame.uncounted == 0).then(|| Instant::now() + MEMORY_TIMEOUT);
+        let in_flight = self.wait_for_quota(caller, request.key, deadline).await?;
         let pause = caller.charge(Direction::In, frame.bytes.len() as u64);
 
         let mut memory = frame.memory;
+        let limit = caller.limit(LimitKind::KafkaRequests);
         let bytes = frame.uncounted + request.decoded_bytes;
-        let wait = memory.wait(caller.limit(LimitKind::KafkaRequests), bytes, Instant::now() + MEMORY_TIMEOUT);
-        self.while_responding(wait).await??;
+        let may_overtake = request.key != ApiKey::Produce && bytes <= SMALL_REQUEST_BYTES;
+        if waits_for_members(request.key) {
+            // The requests of the other members need the limits that this one has so far.
+            memory = vec![caller.limit(LimitKind::KafkaJoins).admit(frame.bytes.len() + request.decoded_bytes)?].into();
+        } else if may_overtake && let Ok(permit) = limit.admit(bytes) {
+            memory.push(permit);
+        } else {
+            self.while_responding(memory.wait(limit, bytes, Instant::now() + MEMORY_TIMEOUT)).await??;
+        }
         Ok((context, Admitted { memory: Arc::new(memory), _in_flight: in_flight, pause }))
     }
 
     /// Not all clients obey `throttle_time_ms`, so the request itself waits.
-    async fn wait_for_quota(&mut self, caller: &Gateway, key: ApiKey) -> Result<InFlight, Closed> {
+    async fn wait_for_quota(
+        &mut self,
+        caller: &Gateway,
+        key: ApiKey,
+        deadline: Option<Instant>,
+    ) -> Result<InFlight, Closed> {
         let kind = if is_awaited_by_others(key) { RequestKind::Ending } else { RequestKind::Ordinary };
-        // These wait for the requests of all other members.
-        let holds = !matches!(key, ApiKey::JoinGroup | ApiKey::SyncGroup);
+        let holds = !waits_for_members(key);
         if let Ok(admitted) = caller.admit(kind, holds) {
             return Ok(admitted);
         }
@@ -320,6 +340,9 @@ impl<'c> Conversation<'c> {
             tokio::select! {
                 Some(response) = self.produces.next() => self.respond(response).await?,
                 () = sleep(pause) => {}
+                Some(()) = OptionFuture::from(deadline.map(sleep_until)) => {
+                    return Err(Closed::because("a large request has waited too long for its user's quota"));
+                }
                 () = rights_changed => {}
                 () = caller.until_draining() => return Err(Closed::Quietly),
             }
@@ -373,12 +396,18 @@ impl<'c> Conversation<'c> {
                 return Err(Closed::because(reason));
             }
             if let Some(body) = body {
-                self.sender.send(&mut self.stream, header, body?).await?;
+                let files = self.login.caller().unwrap_or(&self.config.gateway).limit(LimitKind::ResponseFiles);
+                self.sender.send(&mut self.stream, header, body?, files).await?;
             }
             next = self.produces.next().now_or_never().flatten();
         }
         self.sender.flush(&mut self.stream).await
     }
+}
+
+/// Whether the response waits for the requests of a group's other members.
+fn waits_for_members(key: ApiKey) -> bool {
+    matches!(key, ApiKey::JoinGroup | ApiKey::SyncGroup)
 }
 
 /// Whether a transaction or a member of a group would run out of time while the request waits for a quota.

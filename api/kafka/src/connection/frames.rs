@@ -5,11 +5,13 @@
 
 use std::future::poll_fn;
 use std::pin::pin;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use tidegate_cluster::{Gateway, LimitKind, Permit, Permits};
+use futures_util::future::BoxFuture;
+use tidegate_cluster::{Error, Gateway, LimitKind, Permit, Permits};
 use tidegate_listener::stream::Stream;
 use tokio::io::AsyncReadExt as _;
 use tokio::time::{Instant, timeout_at};
@@ -34,6 +36,9 @@ const READ_BYTES_MAX: usize = 1 << 20;
 /// Its pages take no memory before they are written.
 const BUFFER_FACTOR: usize = 256;
 const FIRST_BUFFER_BYTES: usize = 2 << 20;
+/// Frames that lack more than this use the reserve one at a time. Otherwise a few clients that announce large frames
+/// and stall would each delay all other frames.
+const LARGE_FRAME_BYTES: usize = 2 << 20;
 
 /// How fast a client has to send a frame.
 struct Pace {
@@ -67,8 +72,30 @@ enum Stage {
     Uncounted,
     /// The permit counts the bytes that have arrived.
     Counted(Permit),
-    WaitsForReserve,
-    Reserved,
+    NeedsReserve,
+    /// The wait is stored here, so that it keeps its place in the queue while the connection sends a response.
+    WaitsForReserve(BoxFuture<'static, Result<Reservation, Error>>),
+    Reserved {
+        _large_frame: Permits,
+    },
+}
+
+struct Reservation {
+    memory: Permits,
+    /// Released when the frame has arrived.
+    large_frame: Permits,
+}
+
+/// Waits for the `missing` bytes of a frame that holds `arrived`.
+async fn reserve(caller: Gateway, arrived: Permits, missing: usize) -> Result<Reservation, Error> {
+    let deadline = Instant::now() + MEMORY_TIMEOUT;
+    let arrived = Arc::new(arrived);
+    let mut large_frame = Permits::within(&arrived);
+    large_frame.wait(caller.limit(LimitKind::KafkaLargeFrames), (missing > LARGE_FRAME_BYTES).into(), deadline).await?;
+
+    let mut memory = Permits::within(&arrived);
+    memory.wait(caller.limit(LimitKind::KafkaReserve), missing, deadline).await?;
+    Ok(Reservation { memory, large_frame })
 }
 
 pub(super) struct Frames<'c> {
@@ -149,7 +176,7 @@ impl Partial {
         caller: Option<&Gateway>,
     ) -> Result<(), Closed> {
         let missing = self.length - self.bytes.len();
-        if let (Stage::WaitsForReserve, Some(caller)) = (&self.stage, caller) {
+        if let (Stage::NeedsReserve, Some(caller)) = (&self.stage, caller) {
             // A length alone gets no part of the reserve.
             if self.bytes.len() + inbox.len() < INBOX_BYTES {
                 inbox.reserve(INBOX_BYTES - inbox.len());
@@ -157,9 +184,13 @@ impl Partial {
                 return if read == 0 { Err(Closed::Quietly) } else { Ok(()) };
             }
 
-            let reserve = caller.limit(LimitKind::KafkaReserve);
-            self.memory.wait(reserve, missing, Instant::now() + MEMORY_TIMEOUT).await?;
-            self.stage = Stage::Reserved;
+            let arrived = std::mem::take(&mut self.memory);
+            self.stage = Stage::WaitsForReserve(Box::pin(reserve(caller.clone(), arrived, missing)));
+        }
+        if let Stage::WaitsForReserve(wait) = &mut self.stage {
+            let Reservation { memory, large_frame } = wait.await?;
+            self.memory = memory;
+            self.stage = Stage::Reserved { _large_frame: large_frame };
             self.deadline = Instant::now() + RESERVE_PACE.patience;
         }
 
@@ -200,7 +231,7 @@ impl Partial {
         }
 
         // The node itself may have been late, so the time that is earned counts from now.
-        let pace = if matches!(self.stage, Stage::Reserved) { RESERVE_PACE } else { USUAL_PACE };
+        let pace = if matches!(self.stage, Stage::Reserved { .. }) { RESERVE_PACE } else { USUAL_PACE };
         let earned = Duration::from_secs(read as u64) / pace.bytes_per_second;
         let now = Instant::now();
         self.deadline = (deadline.max(now) + earned).min(now + pace.patience);
@@ -211,7 +242,7 @@ impl Partial {
     fn count(&mut self, more: usize) -> bool {
         let Stage::Counted(permit) = &mut self.stage else { return true };
         let fits = permit.grow(more).is_ok();
-        if !fits && let Stage::Counted(permit) = std::mem::replace(&mut self.stage, Stage::WaitsForReserve) {
+        if !fits && let Stage::Counted(permit) = std::mem::replace(&mut self.stage, Stage::NeedsReserve) {
             self.memory.push(permit);
         }
         fits

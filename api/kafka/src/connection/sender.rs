@@ -2,15 +2,16 @@
 
 use std::future::poll_fn;
 use std::io;
+use std::pin::pin;
 use std::time::Duration;
 
 use bytes::BufMut as _;
-use tidegate_cluster::FileRange;
+use tidegate_cluster::{FileRange, Limit, Permit};
 use tidegate_listener::sendfile::FileSender;
 use tidegate_listener::stream::Stream;
-use tidegate_model::tasks::run_blocking;
+use tidegate_model::tasks::run_read;
 use tokio::io::AsyncWriteExt as _;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::closed::Closed;
 use crate::wire::{Body, Part};
@@ -21,6 +22,8 @@ const SENDFILE_BYTES_MIN: u64 = 32 << 10;
 const WRITE_BYTES: usize = 128 << 10;
 /// The time in which a client has to take each part.
 const PART_TIMEOUT: Duration = Duration::from_secs(60);
+/// The interval at which a response that waits for its client counts its files again.
+const FILE_COUNT_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ResponseHeader {
@@ -46,29 +49,52 @@ impl Sender {
     }
 
     /// Adds a response. Its end may stay here until [`Sender::flush`].
-    pub(super) async fn send(&mut self, stream: &mut Stream, header: ResponseHeader, body: Body) -> Result<(), Closed> {
+    pub(super) async fn send(
+        &mut self,
+        stream: &mut Stream,
+        header: ResponseHeader,
+        body: Body,
+        files: &Limit,
+    ) -> Result<(), Closed> {
         let length = 4 + u64::from(header.has_tags) + body.len();
         self.gathered.put_i32(length.try_into().map_err(|_| Closed::because("a response is too large"))?);
         self.gathered.put_i32(header.correlation_id);
         self.gathered.put_bytes(0, header.has_tags.into());
 
         let mut copied = 0;
-        for part in body.into_parts() {
-            match part {
-                Part::Bytes(bytes) => self.gather(stream, &bytes).await?,
-                Part::File(range) if can_send(stream, &range) => self.send_file(stream, range).await?,
-                Part::File(mut range) => {
-                    copied += range.bytes();
-                    while range.bytes() > 0 {
-                        self.copy_file(stream, range.split_front(WRITE_BYTES as u64)).await?;
-                    }
+        let mut parts = body.into_parts().into_iter();
+        let mut released_files = files.empty_permit();
+        let mut next_count = pin!(sleep(FILE_COUNT_INTERVAL));
+        while let Some(part) = parts.next() {
+            let mut sending = pin!(self.send_part(stream, part));
+            copied += loop {
+                tokio::select! {
+                    biased;
+                    copied = &mut sending => break copied?,
+                    () = &mut next_count => next_count.as_mut().reset(Instant::now() + FILE_COUNT_INTERVAL),
                 }
-            }
+                count_released_files(parts.as_slice(), &mut released_files)?;
+            };
         }
         if copied > 0 {
             metrics::counter!("tidegate_fetch_bytes_total", "path" => "copy").increment(copied);
         }
         Ok(())
+    }
+
+    /// Returns the bytes that it has copied from a file.
+    async fn send_part(&mut self, stream: &mut Stream, part: Part) -> Result<u64, Closed> {
+        match part {
+            Part::Bytes(bytes) => self.gather(stream, &bytes).await.map(|()| 0),
+            Part::File(range) if can_send(stream, &range) => self.send_file(stream, range).await.map(|()| 0),
+            Part::File(mut range) => {
+                let bytes = range.bytes();
+                while range.bytes() > 0 {
+                    self.copy_file(stream, range.split_front(WRITE_BYTES as u64)).await?;
+                }
+                Ok(bytes)
+            }
+        }
     }
 
     pub(super) async fn flush(&mut self, stream: &mut Stream) -> Result<(), Closed> {
@@ -92,7 +118,7 @@ impl Sender {
             self.gathered.clear();
         }
         if !range.read_cached(&mut self.gathered)? {
-            let read = run_blocking(move || range.read()).await;
+            let read = run_read(move || range.read()).await;
             self.gathered.extend_from_slice(&read.map_err(io::Error::from)??);
         }
         Ok(())
@@ -109,6 +135,17 @@ impl Sender {
         })
         .await
     }
+}
+
+/// A fetch does not count active segments, because their logs keep them open. This counts those that were rolled or
+/// deleted since.
+fn count_released_files(unsent: &[Part], permit: &mut Permit) -> Result<(), Closed> {
+    let files = FileRange::released_files(unsent.iter().filter_map(|part| match part {
+        Part::File(range) => Some(range),
+        Part::Bytes(_) => None,
+    }));
+    permit.shrink_to(files);
+    permit.grow(files - permit.amount()).map_err(|_| Closed::because("it reads slowly, and keeps too many files open"))
 }
 
 fn can_send(stream: &Stream, range: &FileRange) -> bool {

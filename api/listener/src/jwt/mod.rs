@@ -85,8 +85,8 @@ impl Issuers {
         };
         let issuers = configs.into_iter().map(start).collect::<Result<_, String>>()?;
         let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
-        let queued_checks = Limit::new(LimitKind::QueuedSignatureChecks, QUEUED_CHECKS_MAX);
-        let running_checks = Limit::new(LimitKind::SignatureChecks, cores.div_ceil(2));
+        let queued_checks = Limit::new(LimitKind::QueuedSignatureChecks, QUEUED_CHECKS_MAX).with_metrics();
+        let running_checks = Limit::new(LimitKind::SignatureChecks, cores.div_ceil(2)).with_metrics();
         Ok(Self { issuers, clock, cache: Mutex::default(), queued_checks, running_checks })
     }
 

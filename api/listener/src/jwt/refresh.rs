@@ -73,7 +73,7 @@ impl Refresher {
     pub(super) fn start(config: &IssuerConfig, fetcher: Fetcher, clock: Arc<dyn Clock>) -> Self {
         let state = watch::Sender::new(State::default());
         let task = spawn(run(config.name.clone(), config.refresh, fetcher, state.clone(), Arc::clone(&clock)));
-        Self { state, waiting: Limit::new(LimitKind::KeyWaiters, WAITING_MAX), clock, task }
+        Self { state, waiting: Limit::new(LimitKind::KeyWaiters, WAITING_MAX).with_metrics(), clock, task }
     }
 
     /// The known keys, which are none before the first successful fetch.

@@ -40,7 +40,7 @@ impl Failure {
     }
 }
 
-/// Only its blocking threads are used. Those of the node's runtime can all be waiting for reads of clients, and a vote
+/// Only its blocking threads are used. Those of the node's runtime can all be waiting for a slow disk, and a vote
 /// must not queue behind them.
 static STORE_THREADS: LazyLock<Runtime> = LazyLock::new(|| {
     Builder::new_current_thread().thread_name("tidegate-raft").build().expect("a runtime without I/O opens nothing")

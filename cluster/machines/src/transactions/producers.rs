@@ -131,7 +131,8 @@ impl Producers {
     pub(super) fn check_room(&self, owner: Option<&Principal>, bytes: usize, is_long: bool) -> Result<(), Error> {
         let is_shared = owner.is_some();
         if !self.memory.has_room(owner, bytes, is_shared) {
-            let what = if is_shared { "the caller's share of transaction_bytes" } else { "names and open transactions" };
+            let what =
+                if is_shared { "the caller's share of transaction_bytes" } else { "names and open transactions" };
             return Err(Error::Overloaded { what });
         }
         if !self.long_transactions.has_room(owner, is_long.into(), is_shared) {

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
 /// A monotonic time or a duration, in nanoseconds. Each request computes with several, and a `Duration` takes more
 /// instructions.
@@ -220,6 +221,24 @@ pub fn charge(meters: &[Arc<Meter>], now: Duration, direction: Direction, bytes:
     Duration::from_nanos(latest.saturating_sub(now.saturating_add(BURST)))
 }
 
+/// Decides when work that the node does for a user, such as a push, continues under the user's quota.
+///
+/// It normally waits until the user has no debt. Clients that retry at exactly that time would starve it, so it also
+/// continues after twice the debt that it first found.
+#[derive(Debug, Default)]
+pub struct QuotaWait {
+    deadline: Option<Instant>,
+}
+
+impl QuotaWait {
+    /// Whether the next round of work may start. `debt` is the result of [`charge`].
+    pub fn allows(&mut self, debt: Duration, now: Instant) -> bool {
+        let deadline = self.deadline.unwrap_or(now + 2 * debt + Duration::from_secs(1));
+        self.deadline = (!debt.is_zero() && now < deadline).then_some(deadline);
+        self.deadline.is_none()
+    }
+}
+
 /// A request that counts as in flight until this is dropped.
 #[derive(Debug, Default)]
 pub struct InFlight(Option<Chain>);
@@ -263,5 +282,19 @@ impl Meters {
         Arc::clone(
             table.meters.entry((owner, rate)).or_insert_with(|| Arc::new(Meter { rate, used: Mutex::default() })),
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn work_continues_although_clients_keep_their_user_in_debt() {
+        let start = Instant::now();
+        let mut wait = QuotaWait::default();
+        let rounds = (0..10).filter(|second| wait.allows(Duration::from_secs(1), start + Duration::from_secs(*second)));
+        assert_eq!(Vec::from_iter(rounds), [3, 7]);
+        assert!(wait.allows(Duration::ZERO, start));
     }
 }

@@ -101,7 +101,7 @@ async fn readers_get_only_committed_records() {
     }
 
     let log = node.gateway.open_log(&topic, FIRST).await.unwrap();
-    let (_, next) = log.read(Offset::ZERO, 1).await.unwrap().unwrap();
+    let (_, next) = log.read(Offset::ZERO, 1, node.gateway.response_memory()).await.unwrap().unwrap();
     assert!(next.get() <= 3, "the read has passed a record");
     let latest = node.gateway.latest_offsets(&log, Offset::ZERO, false).await.unwrap().unwrap();
     assert_eq!((latest.offsets, latest.end.get()), (vec![Offset::new(4).unwrap()], 8));

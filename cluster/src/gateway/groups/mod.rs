@@ -375,7 +375,7 @@ impl Gateway {
         let context = Arc::clone(self.broker.fetch_context());
         let is_whole = readable.len() == positions.len();
         Ok((
-            Subscription::new(context, readable, OffsetReset::Earliest, ReadBound::LastStable)
+            Subscription::new(context, self.response_memory(), readable, OffsetReset::Earliest, ReadBound::LastStable)
                 .await?
                 .begin_by_offsets(),
             is_whole,

@@ -126,7 +126,8 @@ impl Gateway {
         let mut from = log.after_hole(offsets.start.max(readable.start));
         while from < offsets.end {
             // Retention can overtake the search. The client then repeats its request.
-            let (batches, next) = log.read(from, SEARCH_BYTES).await?.ok_or(Error::LeaderUnavailable)?;
+            let (batches, next) =
+                log.read(from, SEARCH_BYTES, self.response_memory()).await?.ok_or(Error::LeaderUnavailable)?;
             let wanted = from..offsets.end;
             let work = Work::on_batches(&batches);
             if next <= from || self.compute(work, move || has_record(batches, wanted)).await?? {

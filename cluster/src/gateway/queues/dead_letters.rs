@@ -16,11 +16,12 @@ use tidegate_model::error::Error;
 use tidegate_model::metadata::image::Topic;
 use tidegate_model::metadata::queue::{QueueDefinition, QueueId};
 use tidegate_model::queues::{Address, DeadLetter, DeadReason, End, Loss, SourceIndex};
+use tidegate_model::security::quota::QuotaWait;
 use tidegate_model::security::{Direction, Operation, Resource};
 use tidegate_types::record::Header;
 use tidegate_types::record::schedule::{self, Schedule};
 use tidegate_types::{Encoding, Limits, PartitionIndex, Record, TopicName};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::duties::{ERROR_PAUSE, StallReport, WORK_WAIT};
 use super::read::{QueueRecord, Reader, header};
@@ -46,6 +47,7 @@ impl Gateway {
     pub(super) async fn write_dead_letters(&self, queue: &QueueDefinition) {
         let mut report = StallReport::new(StallCause::DeadLetters);
         let mut round = Round::default();
+        let mut quota = QuotaWait::default();
         loop {
             let Round { ends, reported, next, error } = round;
             let is_stuck = error.is_some() && ends.is_empty() && reported.is_empty();
@@ -56,13 +58,18 @@ impl Gateway {
 
             let wait = if is_stuck { Duration::ZERO } else { WORK_WAIT };
             round = match self.ask_own(queue, QueueCall::Bury { ends, reported, from: next, wait }).await {
-                Ok(Reply::Bury(burials)) => Box::pin(self.bury(queue, burials)).await,
+                Ok(Reply::Bury(burials)) => Box::pin(self.bury(queue, burials, &mut quota)).await,
                 _ => Round::default(),
             };
         }
     }
 
-    async fn bury(&self, queue: &QueueDefinition, Burials { letters, losses, sources }: Burials) -> Round {
+    async fn bury(
+        &self,
+        queue: &QueueDefinition,
+        Burials { letters, losses, sources }: Burials,
+        quota: &mut QuotaWait,
+    ) -> Round {
         let Some(name) = queue.settings.dead_letter_topic.as_ref().filter(|_| letters.len() + losses.len() > 0) else {
             let ends = letters.iter().map(|letter| (letter.serial, End::Dead)).collect();
             let reported = losses.into_iter().map(|report| (report.source, report.loss)).collect();
@@ -78,7 +85,7 @@ impl Gateway {
         };
 
         let runner = self.acting_for(queue);
-        if !runner.charge(Direction::In, 0).is_zero() {
+        if !quota.allows(runner.charge(Direction::In, 0), Instant::now()) {
             return Round { error: Some("its user has used up the quota bytes_in_per_second".to_owned()), ..round };
         }
 
@@ -92,8 +99,9 @@ impl Gateway {
             }
             match reader.get(letter.address).await {
                 Ok(Ok(record)) => {
-                    bytes += record.record.get().content_bytes();
-                    copies.push((letter.serial, self.copy(queue, &topic, &letter, &record)));
+                    let size = record.record.get().content_bytes();
+                    bytes += size;
+                    copies.push((letter.serial, size, self.copy(queue, &topic, &letter, &record)));
                 }
                 Ok(Err(end)) => round.ends.push((letter.serial, end)),
                 // Its key would wait for ever. The report of the loss names its offset.
@@ -107,7 +115,6 @@ impl Gateway {
                 break;
             }
         }
-        runner.charge(Direction::In, bytes as u64);
         let reports = Vec::from_iter(losses.iter().map(|report| self.report_loss(queue, &topic, report)));
 
         let mut written = async |pending: Result<PendingProduce, ProduceError>| {
@@ -116,8 +123,9 @@ impl Gateway {
                 .map_err(|error| round.error = Some(format!("a dead letter is not written to '{name}': {error}")))
                 .is_ok()
         };
-        for (serial, pending) in copies {
+        for (serial, size, pending) in copies {
             if written(pending).await {
+                runner.charge(Direction::In, size as u64);
                 round.ends.push((serial, End::Dead));
             }
         }

@@ -19,6 +19,7 @@ use crate::chunks::Chunk;
 use crate::forward::Log;
 use crate::gateway::topics::restore::check_restored;
 use crate::gateway::{Gateway, Work};
+use crate::limits::LimitKind;
 use crate::subscription::LogHandle;
 
 /// The bytes of one read for a worker. Its next records, and those of other workers, are likely among them.
@@ -194,7 +195,9 @@ impl Gateway {
         if let known @ Some(_) = self.broker.chunks().get(log.version(), offset) {
             return Ok(known);
         }
-        let Some((batches, next)) = log.read(offset, max_bytes).await? else { return Ok(None) };
+        let Some((batches, next)) = log.read(offset, max_bytes, self.limit(LimitKind::QueueReads)).await? else {
+            return Ok(None);
+        };
         if next <= offset {
             return Err(Error::LeaderUnavailable);
         }

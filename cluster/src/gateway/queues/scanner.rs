@@ -37,6 +37,7 @@ const FILTER_TIME: Duration = Duration::from_millis(100);
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// The producer's node has checked a delay by its own clock, which may be ahead by this.
 const CLOCK_SKEW_MS: i64 = 60_000;
+const NO_MEMORY: &str = "the queues of the node, or of its owner, take all their memory";
 
 struct Scanner<'s> {
     node: &'s Gateway,
@@ -76,6 +77,8 @@ struct Read {
     offsets: Range<Offset>,
     epoch: LeaderEpoch,
     chunk: Arc<Chunk>,
+    /// The cache may drop the chunk while a filter waits for a core, so it counts here too.
+    _memory: Permit,
 }
 
 impl Gateway {
@@ -84,13 +87,18 @@ impl Gateway {
         let owner = self.acting_for(queue);
         let mut report = StallReport::new(StallCause::Scan);
         let source = queue.settings.filter.clone();
+        let mut filter_memory = owner.limit(LimitKind::Queues).empty_permit();
         let filter = loop {
             let source = source.clone();
             let compiled = owner.compute(Work::Unpacking, move || source.as_deref().map(Expression::compile)).await;
-            match compiled.map_err(|error| error.to_string()).and_then(Option::transpose) {
-                Ok(filter) => break filter.map(Arc::new),
-                Err(detail) => report.set(self, queue, Some(format!("the filter is invalid: {detail}"))).await,
-            }
+            let detail = match compiled.map_err(|error| error.to_string()).and_then(Option::transpose) {
+                Ok(filter) if filter_memory.grow(filter.as_ref().map_or(0, Expression::memory)).is_ok() => {
+                    break filter.map(Arc::new);
+                }
+                Ok(_) => NO_MEMORY.to_owned(),
+                Err(detail) => format!("the filter is invalid: {detail}"),
+            };
+            report.set(self, queue, Some(detail)).await;
             tokio::time::sleep(WORK_WAIT).await;
         };
 
@@ -114,7 +122,7 @@ impl Gateway {
             plan = Box::pin(scanner.round(plan)).await;
             let failure = scanner.failed.values().next().map(|(detail, _)| detail.clone());
             let is_short = plan.as_ref().is_some_and(|plan| !scanner.count_memory(plan));
-            let detail = is_short.then(|| "the queues of the node, or of its owner, take all their memory".to_owned());
+            let detail = is_short.then(|| NO_MEMORY.to_owned());
             report.set(self, queue, failure.or(detail)).await;
         }
     }
@@ -325,7 +333,8 @@ impl Scanner<'_> {
         let chunk = timeout(READ_TIMEOUT, self.owner.chunk_at(log, offsets.start, bytes)).await;
         let Some(chunk) = chunk.unwrap_or(Err(Error::LeaderUnavailable))? else { return Ok(None) };
         let offsets = offsets.start..offsets.end.min(chunk.offsets.end);
-        Ok(Some(Read { topic, planned: planned.clone(), offsets, epoch, chunk }))
+        let memory = self.owner.limit(LimitKind::Queues).admit(if self.filter.is_some() { chunk.bytes } else { 0 })?;
+        Ok(Some(Read { topic, planned: planned.clone(), offsets, epoch, chunk, _memory: memory }))
     }
 
     async fn judge(&self, reads: Vec<Read>) -> Result<Vec<Scan>, Error> {

@@ -54,7 +54,8 @@ impl Gateway {
         bound: ReadBound,
     ) -> Result<Subscription, Error> {
         let from = self.open_all(from).await?;
-        Ok(Subscription::new(Arc::clone(self.broker.fetch_context()), from, reset, bound).await?)
+        Ok(Subscription::new(Arc::clone(self.broker.fetch_context()), self.response_memory(), from, reset, bound)
+            .await?)
     }
 
     async fn open_all(
@@ -110,7 +111,14 @@ impl Gateway {
     ) -> Result<Subscription, Error> {
         let log = self.open(topic, partition).await?;
         let from = vec![(self.broker.logs().for_reader(log, position.seen()).await?, position)];
-        Ok(Subscription::new(Arc::clone(self.broker.fetch_context()), from, reset, isolation.into()).await?)
+        Ok(Subscription::new(
+            Arc::clone(self.broker.fetch_context()),
+            self.response_memory(),
+            from,
+            reset,
+            isolation.into(),
+        )
+        .await?)
     }
 
     /// Reads stored batches into memory. The result has none if there are none in time, or the
@@ -149,7 +157,7 @@ impl Gateway {
     ) -> Result<Vec<Fetched>, FetchError> {
         let from = self.open_all(from).await?;
         let context = Arc::clone(self.broker.fetch_context());
-        let fetched = Subscription::new(context, from, reset, isolation.into())
+        let fetched = Subscription::new(context, self.response_memory(), from, reset, isolation.into())
             .await?
             .begin_by_offsets()
             .fetch_each(limits)

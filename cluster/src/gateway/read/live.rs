@@ -112,7 +112,9 @@ impl Gateway {
             .await;
         let mut has_room = true;
         while has_room && index.end < readable.end {
-            let Some((batches, next)) = log.read(index.end, INDEX_STEP_BYTES).await? else { return Ok(None) };
+            let Some((batches, next)) = log.read(index.end, INDEX_STEP_BYTES, self.response_memory()).await? else {
+                return Ok(None);
+            };
             (has_room, index) =
                 self.compute(Work::Unpacking, move || index.extend(batches, next).map(|room| (room, index))).await??;
         }

@@ -111,7 +111,9 @@ impl Gateway {
                 }
             }
             Err(CommandRejection::TopicExists) => Err(Error::TopicExists(new.name)),
-            Err(early @ CommandRejection::VersionTooLow { .. }) => Err(Error::ClusterChangeRefused(early.to_string())),
+            Err(refused @ (CommandRejection::VersionTooLow { .. } | CommandRejection::TooManyQueuePartitions)) => {
+                Err(Error::ClusterChangeRefused(refused.to_string()))
+            }
             Err(rejection) => Err(Error::Internal(format!("the topic was not made: {rejection}"))),
         }
     }
@@ -174,7 +176,9 @@ impl Gateway {
                 let detail = format!("somebody else has changed the number of partitions to {actual}");
                 Err(violation("/partitions", "partitions-changed", detail))
             }
-            Err(early @ CommandRejection::VersionTooLow { .. }) => Err(Error::ClusterChangeRefused(early.to_string())),
+            Err(refused @ (CommandRejection::VersionTooLow { .. } | CommandRejection::TooManyQueuePartitions)) => {
+                Err(Error::ClusterChangeRefused(refused.to_string()))
+            }
             Err(rejection) => Err(Error::Internal(format!("the topic was not changed: {rejection}"))),
         }
     }

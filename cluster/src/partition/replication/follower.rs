@@ -96,14 +96,19 @@ impl Partition {
     /// on until then.
     pub(crate) fn follow(self: &Arc<Self>, assignment: &Assignment) {
         let mut current = self.latest_role.lock();
-        if !current.as_ref().is_none_or(|latest| assignment.role.is_later_than(latest.role)) {
+        // A replica that was removed and added again has to tell its leader that it has kept its log.
+        let added_by = assignment.added_by(self.context.links.node().node_id);
+        let is_new = |latest: &LatestRole| {
+            assignment.role.is_later_than(latest.role) || (assignment.role == latest.role && added_by > latest.added_by)
+        };
+        if !current.as_ref().is_none_or(is_new) {
             return;
         }
         let follower = match assignment.role {
             RoleChange::Following { leader: Some(leader), epoch } => {
                 let partition = Arc::downgrade(self);
                 let link = self.context.links.to(leader);
-                Some(Follower { partition, topic: assignment.topic, leader, epoch, link })
+                Some(Follower { partition, topic: assignment.topic, leader, epoch, added_by, link })
             }
             _ => None,
         };
@@ -120,7 +125,7 @@ impl Partition {
                 }
             }))
         });
-        *current = Some(LatestRole { role, follower: task });
+        *current = Some(LatestRole { role, added_by, follower: task });
         self.reporter.clear(FaultKind::ReplicaDiverged);
     }
 }
@@ -133,6 +138,7 @@ struct Follower {
     topic: TopicId,
     leader: NodeId,
     epoch: LeaderEpoch,
+    added_by: Option<u64>,
     link: Link,
 }
 
@@ -291,8 +297,8 @@ impl Follower {
             return self.begin_again(log_start).await.map(|()| true);
         }
 
-        let received =
-            self.call(ReplicaCall::Fetch { ends: LogEnds { log_end, synced_end }, known: *known, trouble }).await?;
+        let ends = LogEnds { log_end, synced_end };
+        let received = self.call(ReplicaCall::Fetch { ends, known: *known, trouble, added_by: self.added_by }).await?;
         let (log_start, high_watermark, age_ms) = match received.response {
             ReplicaResponse::Batches { log_start, high_watermark, age_ms } => (log_start, high_watermark, age_ms),
             ReplicaResponse::Trimmed { log_start } => {

@@ -311,7 +311,7 @@ mod tests {
         replicated.advance(offset(9), offset(9));
         let mut after = |follower, ends| {
             let follower = OnlineNode { node: follower, online_since: 1 };
-            replicated.set_replica(follower, FollowerReport { ends, log_start: 0, is_full: false });
+            replicated.set_replica(follower, FollowerReport { ends, log_start: 0, is_full: false, added_by: None });
             replicated.get().get()
         };
         assert_eq!(

@@ -26,8 +26,8 @@ use crate::peer::Transport;
 use crate::peer::client::{CallError, PeerClient};
 use crate::peer::message::{self, Kind, NodeIdentity, json};
 use crate::peer::replication::{
-    ByTraffic, CallResult, EXCHANGE_CALLS_MAX, EXCHANGE_WAIT_MAX, Exchange, ReplicaRequest, ReplicaResponse, SessionId,
-    Traffic,
+    ByTraffic, CallResult, Credit, EXCHANGE_CALLS_MAX, EXCHANGE_WAIT_MAX, Exchange, ReplicaRequest, ReplicaResponse,
+    SessionId,
 };
 
 /// The timeout of an exchange.
@@ -95,10 +95,11 @@ struct Session<'s> {
 
 impl Session<'_> {
     /// The credit that fills the windows, if this node can have so many `leaders`.
-    fn credit(&self, leaders: usize) -> ByTraffic<u64> {
+    fn credit(&self, leaders: usize) -> ByTraffic<Credit> {
         std::array::from_fn(|traffic| {
             let window = WINDOW_BYTES_MIN.max(RECEIVED_BYTES[traffic] / leaders.max(1));
-            self.received_bytes[traffic] + window.saturating_sub(self.unwritten[traffic].used()) as u64
+            let free = window.saturating_sub(self.unwritten[traffic].used());
+            Credit { received: self.received_bytes[traffic], window: free as u64 }
         })
     }
 
@@ -111,8 +112,11 @@ impl Session<'_> {
         }
 
         for CallResult { call, response, bytes, traffic } in results {
-            let memory = self.unwritten[traffic as usize].admit(bytes).ok().filter(|_| bytes <= rest.len());
-            let memory = memory.ok_or_else(|| CallError::Body("a result is longer than the response".to_owned()))?;
+            if bytes > rest.len() {
+                return Err(CallError::Body("a result is longer than the response".to_owned()));
+            }
+
+            let memory = self.unwritten[traffic as usize].overdraw(bytes);
             let batches = rest.split_to(bytes);
             self.received_bytes[traffic as usize] += bytes as u64;
 
@@ -213,6 +217,11 @@ impl Links {
         }
     }
 
+    /// Whether the throttle of a reassignment keeps a replica from fetching at `now`.
+    pub(crate) fn is_throttled(&self, id: &TopicPartition, now: Instant) -> bool {
+        self.pace_of(id).is_some_and(|(pace, _)| *pace.until.lock() > now.max(Instant::now()))
+    }
+
     /// The pace and its bytes per second, while a throttled reassignment fills this node's new replica of a partition.
     fn pace_of(&self, id: &TopicPartition) -> Option<(Arc<Pace>, u64)> {
         let image = &self.shared.metadata.borrow().image;
@@ -233,7 +242,7 @@ impl Shared {
     /// Runs one session after the other. A node that is not online has none.
     async fn run(mut self, leader: NodeId, mut calls: mpsc::Receiver<Call>) {
         let me = self.node.node_id;
-        let unwritten = Traffic::ALL.map(|_| Limit::new(LimitKind::Replication, usize::MAX));
+        let unwritten = RECEIVED_BYTES.map(|size| Limit::new(LimitKind::Replication, size).with_metrics());
         let mut last_period = None;
         for number in 0.. {
             let online = self

@@ -42,10 +42,10 @@ impl Partition {
                 Some(self.epoch_end(epoch, asked).await.unwrap_or(ReplicaResponse::Failed))
             }
             ReplicaCall::Producers => None,
-            ReplicaCall::Fetch { ends, known, trouble } => {
+            ReplicaCall::Fetch { ends, known, trouble, added_by } => {
                 let reported_in = partition_epoch(&self.offsets());
-                let report =
-                    FollowerReport { ends, log_start: known.log_start, is_full: trouble == Some(Trouble::DiskFull) };
+                let is_full = trouble == Some(Trouble::DiskFull);
+                let report = FollowerReport { ends, log_start: known.log_start, is_full, added_by };
                 let progress = ReplicaProgress::Follower { epoch, follower, report };
                 if self.mailbox.send(Message::Replica(progress)).await.is_err() {
                     return Some(ReplicaResponse::NotLeading);

@@ -2,10 +2,12 @@
 
 use std::io::{Cursor, Read as _, Write as _};
 
-use kafka_protocol::messages::{HeartbeatRequest, MetadataRequest};
+use kafka_protocol::messages::fetch_request::ForgottenTopic;
+use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use kafka_protocol::messages::{HeartbeatRequest, JoinGroupRequest, MetadataRequest};
 use tidegate_tests::guarded::Caller;
-use tidegate_tests::http;
 use tidegate_tests::process::Process;
+use tidegate_tests::{http, wait};
 
 use super::*;
 use crate::kafka::offsets::{self, named};
@@ -196,4 +198,105 @@ fn errors_of_partitions_are_counted() {
         let series = format!("tidegate_kafka_partition_errors_total{{{labels}}}");
         assert_eq!(http::metric(node.address(), &series).unwrap(), 1.0, "{labels}");
     }
+}
+
+fn limit_metric(node: &Process, metric: &str, limit: &str) -> f64 {
+    http::metric(node.address(), &format!(r#"tidegate_limit_{metric}{{limit="{limit}"}}"#)).unwrap()
+}
+
+/// Each stalled frame keeps the reserve for 5 s, so a produce behind all of them would time out.
+#[test]
+fn large_frames_that_stall_do_not_delay_an_ordinary_one() {
+    let (_data, node, mut client) =
+        open_node(&["--set", "limit.in.flight.bytes=8000000", "--set", "limit.body.bytes=1200000"]);
+    let stall = |length: u32, sent: usize| {
+        let mut client = Client::connect(node.kafka_address()).unwrap();
+        client.stream.write_all(&[&length.to_be_bytes()[..], &vec![0; sent]].concat()).unwrap();
+        client
+    };
+    let _filler = stall(3_900_001, 3_900_000);
+    wait::until("the frames are full", || limit_metric(&node, "used", "kafka_frame_bytes") >= 3_900_000.0);
+
+    let _stalled = [(); 30].map(|()| stall(3_000_000, 9_000));
+    let waiters = || ["kafka_large_frames", "kafka_reserve_bytes"].map(|it| limit_metric(&node, "waiters", it));
+    wait::until("the large frames wait", || waiters().iter().sum::<f64>() >= 20.0);
+    assert_eq!(produce(&mut client, 0, medium_batch()), Ok(0));
+}
+
+/// The joins wait for a member that has not joined again, and together they exceed the memory for frames.
+#[test]
+fn joins_that_wait_for_their_group_leave_the_memory_to_others() {
+    let (_data, node, mut client) =
+        open_node(&[&SMALL_POOL[..], &["--set", "group.initial.rebalance.delay.ms=0"]].concat());
+    let protocol = JoinGroupRequestProtocol::default().with_name("p".into()).with_metadata(vec![0; 390_000].into());
+    let join = JoinGroupRequest::default()
+        .with_group_id(named("g"))
+        .with_session_timeout_ms(600_000)
+        .with_rebalance_timeout_ms(600_000)
+        .with_protocol_type("other".into())
+        .with_protocols(vec![protocol]);
+    assert_eq!(client.call(3, &join).unwrap().error_code, 0);
+
+    let _joining = [(); 4].map(|()| {
+        let mut member = Client::connect(node.kafka_address()).unwrap();
+        member.send(3, &join).unwrap();
+        member
+    });
+    assert_eq!(produce(&mut client, 0, medium_batch()), Ok(0));
+    wait::until("all joins count", || limit_metric(&node, "used", "kafka_join_bytes") > 4.0 * 390_000.0);
+}
+
+/// Only one of the long polls fits in the memory for decoded requests.
+#[test]
+fn a_heartbeat_does_not_queue_behind_large_requests() {
+    let (_data, node, mut client) = open_node(&SMALL_POOL);
+    let forgotten = ForgottenTopic::default().with_topic(named("u")).with_partitions(Vec::from_iter(0..1_500));
+    let poll =
+        fetching(&[(0, 0)]).with_min_bytes(1).with_max_wait_ms(55_000).with_forgotten_topics_data(vec![forgotten]);
+    let _polling = [(); 4].map(|()| {
+        let mut consumer = Client::connect(node.kafka_address()).unwrap();
+        consumer.send(12, &poll).unwrap();
+        consumer
+    });
+    wait::until("the polls queue", || limit_metric(&node, "waiters", "kafka_request_bytes") == 3.0);
+
+    let heartbeat = HeartbeatRequest::default().with_group_id(named("g")).with_member_id(named("m"));
+    client.call(4, &heartbeat).unwrap();
+}
+
+/// The response has only active segments, which do not count. After the deletion, nothing else keeps them open.
+#[test]
+fn a_slow_reader_cannot_keep_the_files_that_their_logs_have_closed() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Process::start_after("ulimit -n 400", data.path(), &[]).unwrap();
+    let caller = Caller::anonymous(node.address());
+    caller.must("PUT", "/v1/topics/t", &json!({"partitions": 80})).unwrap();
+    let mut client = Client::connect(node.kafka_address()).unwrap();
+    let batch = keyed(&[&"k".repeat(200_000)]);
+    client.call(12, &producing((0..80).map(|index| (index, batch.clone())))).unwrap();
+
+    client.send(12, &fetching(&Vec::from_iter((0..80).map(|index| (index, 0))))).unwrap();
+    client.stream.read_exact(&mut [0; 4]).unwrap();
+    caller.must("DELETE", "/v1/topics/t", &json!(null)).unwrap();
+    assert!(node.prints("keeps too many files open"), "{}", node.output());
+}
+
+/// The first batch uses the quota of a quarter of an hour.
+#[test]
+#[ignore = "make test-long"]
+fn a_large_produce_does_not_keep_its_memory_until_the_quota_allows_it() {
+    let (node, _) = start(&[], &json!({}));
+    let limited = node.admin.mint(&json!({"rate": {"bytes_in_per_second": 1_000}})).unwrap();
+    let mut client = offsets::connect(&node, &limited);
+    assert_eq!(produce(&mut client, 0, large_batch()), Ok(0));
+
+    client.send(12, &producing([(0, large_batch())])).unwrap();
+    client.stream.set_read_timeout(Some(3 * wait::TIMEOUT)).unwrap();
+    assert!(client.is_closed());
+}
+
+#[test]
+fn the_limits_of_listeners_have_metrics() {
+    let (_data, node, _client) = open_node(&[]);
+    wait::until("both connections count", || limit_metric(&node, "used", "connections") >= 2.0);
 }

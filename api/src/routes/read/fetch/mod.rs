@@ -79,14 +79,15 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
 pub(crate) async fn fetch_records(
     state: ApiState,
     path: PartitionPath,
-    Query(query): Query<FetchQuery>,
+    Query(mut query): Query<FetchQuery>,
     request: Request,
 ) -> Result<Response, ApiError> {
     let cursor = query.cursor.clone();
     let rack = query.rack.clone();
     let gateway = state.gateway()?;
     let of_token = gateway.read_filter();
-    let (mut fetch, page_limits) = query.into_request(of_token.as_deref(), state.limits())?;
+    let filter = query.take_filter().compile_with(of_token.as_deref(), gateway.limit(LimitKind::Filters), '?')?;
+    let (mut fetch, page_limits) = query.into_request(filter, state.limits())?;
     let topic = partition_of(gateway, path.topic.as_str(), path.partition)?;
     let start = match cursor {
         Some(text) => Some(Box::pin(CursorStart::find(gateway, &topic, path.partition, &text)).await?),
@@ -247,9 +248,8 @@ pub(crate) async fn fetch_batches(
         let fetched = gateway.fetch(&topic, path.partition, fetch).await?;
         let bytes = fetched.batches.len() as u64;
         batches_response(gateway, &topic, (fetched, bytes), request.headers(), |headers, batches| {
-            // The read has counted the batches only for the node, and a slow client keeps them.
-            let share = gateway.response_memory().admit(if gateway.is_trusted() { 0 } else { batches.len() })?;
-            Ok(counted_body::response(headers, batches, share))
+            // The batches keep the permit of their read.
+            Ok(counted_body::response(headers, batches, gateway.response_memory().empty_permit()))
         })?
     };
     response.headers_mut().extend(preferred_replica(gateway, &topic, path.partition, rack.as_deref()));

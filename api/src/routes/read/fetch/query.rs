@@ -1,5 +1,6 @@
 //! The query parameters of a fetch: where it begins, how much it returns, and how long it waits.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Deserialize;
@@ -8,7 +9,7 @@ use tidegate_types::{Limits, Offset};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::error::ApiError;
-use crate::filter::with_filter_fields;
+use crate::filter::{Filter, with_filter_fields};
 use crate::records::write_json::{ValueFormat, ValueShape};
 use crate::records::write_page::PageLimits;
 use crate::request::require_range;
@@ -146,8 +147,8 @@ impl FetchQuery {
     /// # Errors
     /// 400 `malformed-parameter`, 422 `validation-failed`.
     pub(super) fn into_request(
-        mut self,
-        of_token: Option<&str>,
+        self,
+        filter: Option<Arc<Filter>>,
         limits: &Limits,
     ) -> Result<(FetchRequest, PageLimits), ApiError> {
         let max_records = self.max_records.unwrap_or(MAX_RECORDS_DEFAULT);
@@ -162,7 +163,6 @@ impl FetchQuery {
                 "a cursor is given without offset, timestamp, tail and at",
             ));
         }
-        let filter = self.take_filter().compile_with(of_token, '?')?;
         let batches = FetchBatchesQuery {
             offset: self.offset,
             timestamp: self.timestamp,

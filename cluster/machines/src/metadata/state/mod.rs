@@ -291,6 +291,7 @@ impl MetadataState {
         if self.image.topics.contains_key(&topic.name) || self.names.contains_key(&topic.id) {
             return Err(CommandRejection::TopicExists);
         }
+        self.check_growth_of_queues(&topic, assignments.len())?;
 
         let id = topic.id;
         changes.add(MetadataKey::Topic(id));
@@ -315,6 +316,7 @@ impl MetadataState {
             if topic.partition_count() != partition_count {
                 return Err(CommandRejection::PartitionsChanged { actual: topic.partition_count() });
             }
+            self.check_growth_of_queues(&topic, added.len())?;
             topic.partitions.extend(self.new_partitions(added, &topic)?);
             if let Some(now) = added_at {
                 topic.growth.note(partition_count, now, topic.config.key_window_ms);

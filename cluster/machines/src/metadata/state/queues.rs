@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use tidegate_model::metadata::command::CommandRejection;
-use tidegate_model::metadata::queue::{QueueDefinition, QueueId};
+use tidegate_model::metadata::image::Topic;
+use tidegate_model::metadata::queue::{PARTITIONS_PER_QUEUE, QUEUES_MAX, QueueDefinition, QueueId};
 use tidegate_storage::kv::MetadataKey;
 
 use super::MetadataState;
@@ -32,6 +33,18 @@ impl MetadataState {
 
         self.insert_queue(queue.clone());
         Ok(MetadataKey::Queue(queue.name.to_string()))
+    }
+
+    /// Checks that the queues of a topic have room for its `added` partitions. They may grow to twice the limit for new
+    /// queues, so that a cluster with many queues can still enlarge its topics.
+    pub(super) fn check_growth_of_queues(&self, topic: &Topic, added: usize) -> Result<(), CommandRejection> {
+        let queues = || self.image.queues.values();
+        let readers = queues().filter(|queue| queue.settings.topics.contains(&topic.name)).count();
+        let weight = || queues().map(|queue| self.image.queue_weight(queue)).sum::<usize>();
+        if readers > 0 && weight() + readers * added / PARTITIONS_PER_QUEUE > 2 * QUEUES_MAX {
+            return Err(CommandRejection::TooManyQueuePartitions);
+        }
+        Ok(())
     }
 
     pub(super) fn delete_queue(&mut self, id: QueueId) -> Result<MetadataKey, CommandRejection> {

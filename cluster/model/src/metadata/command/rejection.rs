@@ -107,6 +107,9 @@ pub enum CommandRejection {
     /// Another queue has the dead-letter topic.
     #[error("another queue has this dead-letter topic")]
     DeadLetterTopicInUse,
+    /// The queues of a topic have no room for its new partitions.
+    #[error("the queues that read this topic would have too many partitions; delete some of them, and retry")]
+    TooManyQueuePartitions,
     /// The audit outbox has no room for the event.
     #[error("the audit outbox is full")]
     AuditOutboxFull,

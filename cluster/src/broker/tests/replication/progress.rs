@@ -2,9 +2,11 @@
 
 use super::super::*;
 use super::cluster::{Cluster, FIRST, send_to, until};
-use super::world::{A, B};
+use super::world::{A, B, id};
 use crate::FaultKind;
 use crate::partition::{PartitionOffsets, RoleChange};
+use crate::peer::message::{Kind, json, unframe};
+use crate::peer::replication::{CallResult, Credit, Exchange, ReplicaCall, ReplicaRequest, ReplicaResponse, SessionId};
 use crate::replica_manager::stalls::Progress;
 
 /// Each batch begins an epoch, so the follower keeps it while it asks the leader about that epoch. Together the batches
@@ -153,5 +155,184 @@ async fn a_long_wait_for_a_limit_is_reported() {
     drop(all);
     waiting.await.unwrap();
     assert!(!finds(broker, &mut progress, 600, FaultKind::LimitExhausted));
+    cluster.stop().await;
+}
+
+fn reassign(cluster: &Cluster, replicas: &[usize], throttle: Option<u64>) {
+    let moves = vec![((cluster.topic.id, FIRST), replicas.iter().copied().map(id).collect())];
+    cluster.shared.decide(Command::Reassign { moves, throttle });
+}
+
+async fn until_applied(broker: &Broker) {
+    until("the node has applied the metadata", broker.partitions().wait_for_roles(broker.metadata().version)).await;
+}
+
+/// A learns of both moves at once, and has B's report from before the first one. B has deleted its log meanwhile.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_is_moved_away_and_back_copies_the_log_again() {
+    let cluster = Cluster::start(2, &[("min.insync.replicas", "1")]).await;
+    cluster.write(A, "acknowledged").await.unwrap();
+    let log = cluster.read(A, FIRST);
+
+    cluster.shared.isolate(&[A]);
+    cluster.cut(&[(B, A)]);
+    reassign(&cluster, &[A], None);
+    until_applied(&cluster.brokers[B]).await;
+    reassign(&cluster, &[B], None);
+    cluster.shared.isolate(&[]);
+    until_applied(&cluster.brokers[A]).await;
+    cluster.until_called(B, A, 1).await;
+
+    cluster.cut(&[]);
+    cluster.until_in_sync(B, &[B]).await;
+    assert_eq!(cluster.read(B, FIRST), log);
+    cluster.stop().await;
+}
+
+/// B learns of both moves at once and after A, so it keeps its log. The partition stays idle.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_has_missed_its_removal_gets_in_sync_again() {
+    let cluster = Cluster::start(2, &[("min.insync.replicas", "1")]).await;
+    cluster.write(A, "acknowledged").await.unwrap();
+    cluster.shared.isolate(&[B]);
+    reassign(&cluster, &[A], None);
+    reassign(&cluster, &[A, B], None);
+    until_applied(&cluster.brokers[A]).await;
+
+    assert_eq!(cluster.converged().await, ["acknowledged"]);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_throttled_replica_that_copies_nothing_is_reported() {
+    let cluster = Cluster::start(2, &[("min.insync.replicas", "1")]).await;
+    reassign(&cluster, &[A], None);
+    until_applied(&cluster.brokers[B]).await;
+    cluster.write(A, "missed").await.unwrap();
+    cluster.cut(&[(B, A)]);
+    reassign(&cluster, &[A, B], Some(1_000));
+    until_applied(&cluster.brokers[B]).await;
+
+    let mut progress = Progress::default();
+    assert!(!finds(&cluster.brokers[B], &mut progress, 0, FaultKind::ReplicaStalled));
+    until_found(&cluster.brokers[B], &mut progress, FaultKind::ReplicaStalled).await;
+    cluster.stop().await;
+}
+
+/// Lets no sync of a disk complete until it is dropped.
+struct StalledDisk(Faulty);
+
+impl StalledDisk {
+    fn new(disk: &Faulty) -> Self {
+        disk.set_plan(FaultPlan { sync_delay: Duration::MAX, ..FaultPlan::default() });
+        Self(disk.clone())
+    }
+}
+
+impl Drop for StalledDisk {
+    fn drop(&mut self) {
+        self.0.set_plan(FaultPlan::default());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_goes_online_while_a_new_log_is_opened() {
+    let cluster = Cluster::start(2, &[]).await;
+    let stalled = StalledDisk::new(&cluster.disks[B]);
+    begin_topic(&cluster, "u");
+    until("B is online", cluster.brokers[B].go_online()).await.unwrap();
+
+    drop(stalled);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_log_that_is_not_opened_is_reported() {
+    let cluster = Cluster::start(2, &[]).await;
+    let broker = &cluster.brokers[B];
+    let stalled = StalledDisk::new(&cluster.disks[B]);
+    begin_topic(&cluster, "u");
+    broker.partitions().wait_for_open_roles(broker.metadata().version).await;
+
+    let mut progress = Progress::default();
+    assert!(!finds(broker, &mut progress, 0, FaultKind::ReplicaStalled));
+    until_found(broker, &mut progress, FaultKind::ReplicaStalled).await;
+    drop(stalled);
+    cluster.stop().await;
+}
+
+/// Sends one exchange from B to A, in a session that replaces B's own. Each call is for the first partition of a topic.
+async fn exchange(cluster: &Cluster, calls: &[(tidegate_types::TopicId, ReplicaCall)]) -> Vec<ReplicaResponse> {
+    let leader_epoch = cluster.state().leader_epoch;
+    let calls = calls.iter().map(|&(topic, call)| (0, ReplicaRequest { topic, partition: FIRST, leader_epoch, call }));
+    let exchange = Exchange {
+        session: SessionId { online_since: cluster.shared.image().online_since(id(B)).unwrap(), number: u64::MAX },
+        calls: calls.collect(),
+        credit: [Credit { received: 0, window: 1 << 20 }; 2],
+    };
+
+    let client = cluster.brokers[B].partitions().links().client(id(A)).unwrap();
+    let response = client.call(Kind::Replicate, json(&exchange), LONG).await.unwrap();
+    let (results, _): (Vec<CallResult>, _) = unframe(&response).unwrap();
+    results.iter().map(|result| result.response).collect()
+}
+
+async fn next_response(cluster: &Cluster) -> ReplicaResponse {
+    loop {
+        if let [response] = exchange(cluster, &[]).await[..] {
+            return response;
+        }
+    }
+}
+
+/// The producers of a compacted topic come from its log, which is busy.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_exchange_does_not_wait_for_the_read_of_a_replica_that_catches_up() {
+    let cluster = Cluster::start(2, &[("cleanup.policy", "compact")]).await;
+    let (release, released) = std::sync::mpsc::channel::<()>();
+    let partition = cluster.partition(A, FIRST);
+    let job = tokio::task::unconstrained(partition.with_log(move |_| released.recv()));
+    assert!(job.now_or_never().is_none());
+    assert_eq!(exchange(&cluster, &[(cluster.topic.id, ReplicaCall::Producers)]).await, []);
+
+    drop(release);
+    assert_eq!(until("the result follows", next_response(&cluster)).await, ReplicaResponse::Producers);
+    cluster.stop().await;
+}
+
+/// B calls before A has opened the topic. A's disk stalls when it has, and the later topics are still to be opened.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_waits_only_for_the_log_of_its_own_partition() {
+    let cluster = Cluster::start(2, &[]).await;
+    let partitions = cluster.brokers[A].partitions();
+    let _stalled = StalledDisk::new(&cluster.disks[A]);
+    let topics = Vec::from_iter((10..40).map(|number| begin_topic(&cluster, &format!("u{number}"))));
+    assert_eq!(exchange(&cluster, &[(topics[0], ReplicaCall::Producers)]).await, []);
+
+    cluster.disks[A].set_plan(FaultPlan { sync_delay: Duration::from_millis(10), ..FaultPlan::default() });
+    let mut changes = partitions.any_role_change();
+    until("A opens the topic", changes.wait_for(|_| partitions.replica(topics[0], FIRST).is_some())).await.unwrap();
+    let stalled = StalledDisk::new(&cluster.disks[A]);
+    until("B is told to call again", next_response(&cluster)).await;
+
+    drop(stalled);
+    cluster.stop().await;
+}
+
+/// If they counted only for the node, one user's reads could take the memory of all others.
+#[tokio::test(flavor = "multi_thread")]
+async fn batches_count_for_their_reader_on_any_node() {
+    let cluster = Cluster::start(2, &[]).await;
+    cluster.write(A, &"x".repeat(10_000)).await.unwrap();
+    for gateway in [A, B].map(|node| cluster.gateway(node)) {
+        let request = FetchRequest {
+            isolation: crate::Isolation::Committed,
+            position: StartPosition::Offset(0),
+            reset: OffsetReset::Error,
+            limits: FetchLimits { max_bytes: 1 << 20, min_bytes: 1, max_wait: LONG, max_offsets: None },
+        };
+        let _fetched = gateway.fetch(&cluster.topic, FIRST, request).await.unwrap();
+        assert!(gateway.response_memory().used() > 10_000);
+    }
     cluster.stop().await;
 }

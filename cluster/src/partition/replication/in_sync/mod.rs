@@ -67,6 +67,9 @@ struct FollowerState {
     is_in_sync: bool,
     /// Whether a proposal adds it.
     is_joining: bool,
+    /// As [`Assignment::added_by`]. A report that does not name it may be of an earlier replica on the same node, whose
+    /// log has been deleted.
+    added_by: Option<u64>,
     reported: Option<Reported>,
     /// Whether it has made no progress since it was proposed to leave. Its last report may still reach a high watermark
     /// that cannot move.
@@ -92,6 +95,7 @@ struct Reported {
     ends: LogEnds,
     /// The metadata entry that had put its node online at that time.
     online_since: u64,
+    added_by: Option<u64>,
 }
 
 impl FollowerState {
@@ -131,6 +135,7 @@ impl InSync {
                 FollowerState {
                     is_in_sync: assignment.in_sync.contains(node),
                     is_joining: known.is_joining && self.has_proposed,
+                    added_by: assignment.added_by(*node),
                     ..known
                 },
             )
@@ -145,10 +150,10 @@ impl InSync {
     pub(crate) fn report(
         &mut self,
         OnlineNode { node, online_since }: OnlineNode,
-        FollowerReport { ends, log_start, is_full }: FollowerReport,
+        FollowerReport { ends, log_start, is_full, added_by }: FollowerReport,
     ) {
         if let Some(follower) = self.followers.get_mut(&node) {
-            let reported = Some(Reported { ends, online_since });
+            let reported = Some(Reported { ends, online_since, added_by });
             follower.is_stuck &= follower.reported == reported && log_start <= follower.log_start;
             follower.reported = reported;
             follower.log_start = log_start;
@@ -240,6 +245,7 @@ impl InSync {
             let lags = deadline.is_some_and(|deadline| deadline <= now);
             let online = follower
                 .reported
+                .filter(|reported| reported.added_by >= follower.added_by)
                 .map(|reported| reported.online_since)
                 .filter(|since| published.image.online_since(*node) == Some(*since));
             if lags || (follower.is_in_sync && follower.is_full && staying > self.in_sync_min) {

@@ -21,7 +21,7 @@ fn ends(end: u64) -> LogEnds {
 }
 
 fn with_room(ends: LogEnds, log_start: u64) -> FollowerReport {
-    FollowerReport { ends, log_start, is_full: false }
+    FollowerReport { ends, log_start, is_full: false, added_by: None }
 }
 
 fn assignment(in_sync: &[NodeId], partition_epoch: u32) -> Assignment {
