@@ -16,11 +16,12 @@ use bytes::{Buf, Bytes, BytesMut};
 use futures_util::future::poll_immediate;
 use http_body::Body as _;
 use http_body_util::BodyExt;
-use tidegate_cluster::{Limit, Permit};
+use tidegate_cluster::{Limit, Permit, Permits};
 use tidegate_types::compression::CompressionError;
 use tidegate_types::{Codec, ErrorCode, Limits};
 
 use super::decode::{Decoder, content_coding, undecodable};
+use super::upload::{SMALL_BODY_BYTES, read_in_turn};
 use crate::error::ApiError;
 use crate::state::ApiState;
 
@@ -36,14 +37,35 @@ const BUFFER_BYTES_MAX: u64 = 256 << 10;
 /// The longest time for a whole body of any size.
 const WHOLE_MAX: Duration = Duration::from_secs(600);
 
-/// Reads and decompresses a whole body. The permit counts its bytes in the node's memory limit: keep it as long as the
-/// bytes.
+/// Counts a body in the node's limits. Keep it as long as the bytes.
+#[derive(Debug)]
+pub struct BodyMemory {
+    _bytes: Permit,
+    _turn: Permits,
+}
+
+impl From<Permit> for BodyMemory {
+    fn from(bytes: Permit) -> Self {
+        Self { _bytes: bytes, _turn: Permits::default() }
+    }
+}
+
+/// Reads and decompresses a whole body.
 ///
 /// # Errors
 /// 413 `body-too-large`, 415 `unsupported-content-encoding`, 400 `malformed-body`, 408 `request-timeout`, 503
 /// `overloaded`, `starting` or `draining`.
-pub async fn read_body(state: &ApiState, headers: &HeaderMap, body: Body) -> Result<(Bytes, Permit), ApiError> {
-    read_whole(state.gateway()?.request_memory(), state.limits(), headers, body).await
+pub async fn read_body(state: &ApiState, headers: &HeaderMap, body: Body) -> Result<(Bytes, BodyMemory), ApiError> {
+    let caller = state.gateway()?;
+    let limits = state.limits();
+    let read = |body| read_whole(caller.request_memory(), limits, headers, body);
+
+    let length = body.size_hint().exact().and_then(|length| usize::try_from(length).ok());
+    let (result, turn) = match length.filter(|length| SMALL_BODY_BYTES < *length && *length <= limits.body_bytes) {
+        Some(length) => Box::pin(read_in_turn(caller, length, body, read)).await.map_err(refuse)?,
+        None => (read(body).await, Permits::default()),
+    };
+    result.map(|(bytes, permit)| (bytes, BodyMemory { _bytes: permit, _turn: turn }))
 }
 
 async fn read_whole(

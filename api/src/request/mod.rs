@@ -17,8 +17,9 @@ mod path;
 mod query;
 mod strict;
 mod text_start;
+mod upload;
 
-pub use body::read_body;
+pub use body::{BodyMemory, read_body};
 pub use decode::ContentCoding;
 pub use json::{Handling, IgnoredFields, Json, OptionalJson, Unaudited, parse_json, parse_json_as};
 pub use lines::{BodyLines, Cut, Lines};

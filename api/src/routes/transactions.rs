@@ -7,7 +7,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tidegate_cluster::{Permit, Work};
+use tidegate_cluster::Work;
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -19,8 +19,8 @@ use crate::produce::submit::utf8;
 use crate::produce::transaction::{ReadStep, committed, is_audited_abort, read_options};
 use crate::records::read_error::UnknownFields;
 use crate::request::{
-    Handling, IgnoredFields, Json, NoParameters, Query, StepPath, TransactionPath, TransactionalIdPath, parse_json_as,
-    read_body, require_json,
+    BodyMemory, Handling, IgnoredFields, Json, NoParameters, Query, StepPath, TransactionPath, TransactionalIdPath,
+    parse_json_as, read_body, require_json,
 };
 use crate::response::json::JsonBody;
 use crate::schemas::transactions::{
@@ -190,7 +190,7 @@ struct StepBody<R> {
     /// The other fields.
     rest: R,
     ignored: IgnoredFields,
-    _memory: Permit,
+    _memory: BodyMemory,
 }
 
 /// Reads a body of the type `B`, which `split` divides into the step and the rest.

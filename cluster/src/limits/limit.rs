@@ -38,6 +38,8 @@ struct Inner {
 struct Queue {
     owners: VecDeque<Owner>,
     tickets: u64,
+    /// The shares of [`Limit::share_of_class`].
+    classes: BTreeMap<usize, Weak<Inner>>,
 }
 
 #[derive(Debug)]
@@ -102,6 +104,16 @@ impl Limit {
     #[must_use]
     pub fn share(&self) -> Self {
         Self::below(Some(self.clone()), self.0.kind, self.0.size)
+    }
+
+    /// The share for one of a few classes of work. Classes take turns as owners do, so that a backlog of one delays the
+    /// others only briefly.
+    #[must_use]
+    pub fn share_of_class(&self, class: usize) -> Self {
+        let classes = &mut self.0.queue.lock().classes;
+        let share = classes.get(&class).and_then(Weak::upgrade).map_or_else(|| self.share(), Self);
+        classes.insert(class, Arc::downgrade(&share.0));
+        share
     }
 
     fn below(parent: Option<Self>, kind: LimitKind, size: usize) -> Self {

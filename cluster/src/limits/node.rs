@@ -24,13 +24,15 @@ fn size_of(kind: LimitKind, limits: &Limits, cores: usize) -> usize {
         Requests | Responses => limits.in_flight_bytes,
         KafkaFrames | KafkaReserve | KafkaRequests | KafkaResponses => limits.in_flight_bytes / 2,
         KafkaJoins | Subscriptions | Filters | Messages | KeyIndexes | QueueReads | Pushes => 256 << 20,
+        // Each body is copied once, and small requests need room too.
+        Uploads => limits.in_flight_bytes / 8 * 3,
         KeyLists => 64 << 20,
         Queues => 1 << 30,
         ResponseFiles => limits.response_files,
         PushConnections => limits.push_connections,
         Descriptions => 8,
         Lookups => 32,
-        KafkaLargeFrames | FileRemovals | Trims => 1,
+        FileRemovals | Trims => 1,
         Threads => 4 * cores,
         Cores => cores,
         Connections
@@ -139,11 +141,7 @@ impl NodeLimits {
             owners.shares.retain(|_, shares| !shares.is_unused(now));
             owners.kept = owners.shares.len();
         }
-        let new = Shares::new(|kind| match kind {
-            // Its holder waits for the user's share of the reserve, and no other user may queue behind that.
-            LimitKind::KafkaLargeFrames => Limit::new(kind, 1),
-            _ => self.of(kind).share(),
-        });
+        let new = Shares::new(|kind| self.of(kind).share());
         owners.shares.insert(owner.clone(), Arc::clone(&new));
         new
     }

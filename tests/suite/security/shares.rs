@@ -278,3 +278,25 @@ fn a_topic_cannot_grow_beyond_the_room_of_its_queues() {
     let refusal = greedy.call("PATCH", "/v1/topics/t", &json!({"partitions": 1_700})).unwrap();
     assert!(refusal.text().contains("the queues that read this topic"), "{}", refusal.status);
 }
+
+/// Together the bodies are three times the memory. Three more clients only announce theirs, and come first.
+#[test]
+fn large_bodies_that_exceed_the_memory_all_complete() {
+    let (_node, [greedy, _]) =
+        two_users(&["--set", "limit.in.flight.bytes=16000000", "--set", "limit.body.bytes=4000000"]);
+    greedy.must("PATCH", "/v1/topics/t", &json!({"config": {"max.message.bytes": "4000000"}})).unwrap();
+    let body = json!({"records": vec![json!({"value": "x".repeat(500_000)}); 6]}).to_string();
+    let request =
+        Request::json("/v1/topics/t/records", body).header("authorization", format!("Bearer {}", greedy.token));
+    let request = request.bytes(greedy.address);
+    let send = |bytes: &[u8]| {
+        let mut connection = connect(greedy.address).unwrap();
+        connection.write_all(bytes).unwrap();
+        connection
+    };
+
+    let _stalled = [(); 3].map(|()| send(&request[..2_000]));
+    let produce = || read_answer(&mut send(&request), false).unwrap().status;
+    let statuses = std::thread::scope(|scope| [(); 16].map(|()| scope.spawn(produce)).map(|it| it.join().unwrap()));
+    assert_eq!(statuses, [200; 16]);
+}

@@ -5,7 +5,6 @@
 
 use std::future::poll_fn;
 use std::pin::pin;
-use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -36,9 +35,9 @@ const READ_BYTES_MAX: usize = 1 << 20;
 /// Its pages take no memory before they are written.
 const BUFFER_FACTOR: usize = 256;
 const FIRST_BUFFER_BYTES: usize = 2 << 20;
-/// Frames that lack more than this use the reserve one at a time. Otherwise a few clients that announce large frames
-/// and stall would each delay all other frames.
-const LARGE_FRAME_BYTES: usize = 2 << 20;
+/// The bounds between small, medium and large frames, which take turns at the reserve. Otherwise each client that
+/// announces a large frame and stalls would delay all smaller ones.
+const SIZE_CLASSES: [usize; 2] = [2 << 20, 16 << 20];
 
 /// How fast a client has to send a frame.
 struct Pace {
@@ -74,28 +73,8 @@ enum Stage {
     Counted(Permit),
     NeedsReserve,
     /// The wait is stored here, so that it keeps its place in the queue while the connection sends a response.
-    WaitsForReserve(BoxFuture<'static, Result<Reservation, Error>>),
-    Reserved {
-        _large_frame: Permits,
-    },
-}
-
-struct Reservation {
-    memory: Permits,
-    /// Released when the frame has arrived.
-    large_frame: Permits,
-}
-
-/// Waits for the `missing` bytes of a frame that holds `arrived`.
-async fn reserve(caller: Gateway, arrived: Permits, missing: usize) -> Result<Reservation, Error> {
-    let deadline = Instant::now() + MEMORY_TIMEOUT;
-    let arrived = Arc::new(arrived);
-    let mut large_frame = Permits::within(&arrived);
-    large_frame.wait(caller.limit(LimitKind::KafkaLargeFrames), (missing > LARGE_FRAME_BYTES).into(), deadline).await?;
-
-    let mut memory = Permits::within(&arrived);
-    memory.wait(caller.limit(LimitKind::KafkaReserve), missing, deadline).await?;
-    Ok(Reservation { memory, large_frame })
+    WaitsForReserve(BoxFuture<'static, Result<Permits, Error>>),
+    Reserved,
 }
 
 pub(super) struct Frames<'c> {
@@ -184,13 +163,16 @@ impl Partial {
                 return if read == 0 { Err(Closed::Quietly) } else { Ok(()) };
             }
 
-            let arrived = std::mem::take(&mut self.memory);
-            self.stage = Stage::WaitsForReserve(Box::pin(reserve(caller.clone(), arrived, missing)));
+            let class = SIZE_CLASSES.partition_point(|bound| *bound < missing);
+            let reserve = caller.limit(LimitKind::KafkaReserve).share_of_class(class);
+            let mut memory = std::mem::take(&mut self.memory);
+            self.stage = Stage::WaitsForReserve(Box::pin(async move {
+                memory.wait(&reserve, missing, Instant::now() + MEMORY_TIMEOUT).await.map(|()| memory)
+            }));
         }
         if let Stage::WaitsForReserve(wait) = &mut self.stage {
-            let Reservation { memory, large_frame } = wait.await?;
-            self.memory = memory;
-            self.stage = Stage::Reserved { _large_frame: large_frame };
+            self.memory = wait.await?;
+            self.stage = Stage::Reserved;
             self.deadline = Instant::now() + RESERVE_PACE.patience;
         }
 
@@ -231,7 +213,7 @@ impl Partial {
         }
 
         // The node itself may have been late, so the time that is earned counts from now.
-        let pace = if matches!(self.stage, Stage::Reserved { .. }) { RESERVE_PACE } else { USUAL_PACE };
+        let pace = if matches!(self.stage, Stage::Reserved) { RESERVE_PACE } else { USUAL_PACE };
         let earned = Duration::from_secs(read as u64) / pace.bytes_per_second;
         let now = Instant::now();
         self.deadline = (deadline.max(now) + earned).min(now + pace.patience);

@@ -18,7 +18,7 @@ use axum::http::request::Parts;
 use axum::response::Response;
 use bytes::Bytes;
 use serde::Deserialize;
-use tidegate_cluster::{Error, Permit, ProduceOptions};
+use tidegate_cluster::{Error, ProduceOptions};
 use tidegate_types::{ErrorCode, PartitionIndex};
 use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
@@ -36,8 +36,8 @@ use crate::records::event_fields::EventFields;
 use crate::records::kept_headers::KeptHeaders;
 use crate::records::schemas::RawBytes;
 use crate::request::{
-    BodyLines, JsonStart, Query, TopicPath, content_type, is_json, is_json_lines, read_body, require_partition,
-    without_bom,
+    BodyLines, BodyMemory, JsonStart, Query, TopicPath, content_type, is_json, is_json_lines, read_body,
+    require_partition, without_bom,
 };
 use crate::state::ApiState;
 
@@ -150,7 +150,7 @@ fn is_cloud_event(headers: &HeaderMap) -> bool {
 /// How a body arrives.
 enum Arrival {
     /// It has arrived completely.
-    Whole(BodyLayout, Bytes, Permit),
+    Whole(BodyLayout, Bytes, BodyMemory),
     /// Its lines are still arriving.
     Lines(BodyLayout, Box<BodyLines>),
 }
@@ -194,7 +194,7 @@ async fn read(
     };
     if first == Some(b'[') {
         let (text, permit) = lines.rest().await?;
-        return Ok(Arrival::Whole(BodyLayout::Json, text.slice_ref(without_bom(&text)), permit));
+        return Ok(Arrival::Whole(BodyLayout::Json, text.slice_ref(without_bom(&text)), permit.into()));
     }
     Ok(Arrival::Lines(layout(first.is_some()), Box::new(lines)))
 }

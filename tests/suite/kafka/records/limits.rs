@@ -218,8 +218,7 @@ fn large_frames_that_stall_do_not_delay_an_ordinary_one() {
     wait::until("the frames are full", || limit_metric(&node, "used", "kafka_frame_bytes") >= 3_900_000.0);
 
     let _stalled = [(); 30].map(|()| stall(3_000_000, 9_000));
-    let waiters = || ["kafka_large_frames", "kafka_reserve_bytes"].map(|it| limit_metric(&node, "waiters", it));
-    wait::until("the large frames wait", || waiters().iter().sum::<f64>() >= 20.0);
+    wait::until("the large frames wait", || limit_metric(&node, "waiters", "kafka_reserve_bytes") >= 20.0);
     assert_eq!(produce(&mut client, 0, medium_batch()), Ok(0));
 }
 
