@@ -17,7 +17,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from servers import PORT, start
+from servers import PORT, processor_seconds, start
 
 parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("program")
@@ -84,6 +84,14 @@ def has_large_topic(node):
     return any(topic["name"] == "large" for topic in request(node, "GET", "/v1/topics")["items"])
 
 
+def are_idle(processes):
+    """Whether the nodes together use less than a quarter of a core."""
+    pids = [process.pid for process in processes.values()]
+    before = processor_seconds(pids)
+    time.sleep(1)
+    return processor_seconds(pids) - before < 0.25
+
+
 def measure(activity):
     """Returns the seconds of one failover in a new cluster."""
     with contextlib.ExitStack() as stack:
@@ -94,6 +102,7 @@ def measure(activity):
         if activity in ("idle", "deletion"):
             create_and_write("large", options.partitions)
         create_and_write("probe", len(NODES))
+        until("the nodes are idle", lambda: are_idle(processes))
 
         controller = request(1, "GET", "/v1/cluster")["controller"]
         leaders = [partition["leader"] for partition in request(1, "GET", "/v1/topics/probe")["partitions"]]
