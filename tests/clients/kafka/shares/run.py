@@ -45,7 +45,14 @@ def check(deliveries, dead_letters, records):
             pauses.append(delivery.time - before.time)
         last[delivery.value % KEYS] = delivery
 
-    assert len(pauses) >= records // 10 - len(dead_letters) and min(pauses) >= BACKOFF_MS, f"the pauses are {pauses}"
+    # A killed node can lose the response with a first delivery, and the worker then does not release that record.
+    first = {delivery.value for delivery in deliveries if delivery.count == 1}
+    assert first >= set(range(records // 2)), "a first delivery was lost before any node was killed"
+
+    released = {value for value in first if value % 10 == 0} - set(dead_letters)
+    repeated = {delivery.value for delivery in deliveries if delivery.count > 1}
+    assert released <= repeated, f"these released records were not delivered again: {released - repeated}"
+    assert min(pauses) >= BACKOFF_MS, f"the pauses are {pauses}"
     return min(pauses)
 
 
