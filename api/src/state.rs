@@ -112,14 +112,20 @@ impl fmt::Debug for ApiConfig {
 pub struct ApiState {
     inner: Arc<Inner>,
     caller: Option<Gateway>,
+    pub(crate) waiting_bodies: Option<WaitingBodies>,
 }
+
+/// Limits the bodies of one HTTP/2 connection that wait for memory. Their unread bytes must not fill its flow-control
+/// window, because the bodies that have memory could then not be completed.
+#[derive(Debug, Clone)]
+pub(crate) struct WaitingBodies(pub(crate) tidegate_cluster::Limit);
 
 /// Handlers take the state as an argument. The state in axum's `State` has no caller.
 impl FromRequestParts<Self> for ApiState {
     type Rejection = Infallible;
 
     async fn from_request_parts(parts: &mut Parts, state: &Self) -> Result<Self, Infallible> {
-        Ok(state.of_request(parts).clone())
+        Ok(state.of_request(parts))
     }
 }
 
@@ -145,6 +151,7 @@ impl ApiState {
                 closing: AtomicBool::new(false),
             }),
             caller: None,
+            waiting_bodies: None,
         }
     }
 
@@ -154,8 +161,8 @@ impl ApiState {
     }
 
     /// The state with the caller of a request, if that has one. Extractors get the state without a caller.
-    pub(crate) fn of_request<'s>(&'s self, parts: &'s Parts) -> &'s Self {
-        parts.extensions.get().unwrap_or(self)
+    pub(crate) fn of_request(&self, parts: &Parts) -> Self {
+        Self { waiting_bodies: parts.extensions.get().cloned(), ..parts.extensions.get().unwrap_or(self).clone() }
     }
 
     /// The state for a request of this caller.

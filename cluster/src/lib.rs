@@ -54,7 +54,7 @@ pub use gateway::{
     ShareHeartbeat, StallReport, Timing, Unsent,
 };
 pub use idempotence::ProducerIdentity;
-pub use limits::{Limit, LimitKind, LimitStatus, Permit, Permits};
+pub use limits::{Incoming, Limit, LimitKind, LimitStatus, Permit, Permits};
 pub use partition::RoleChange;
 pub use rates::{GroupPace, Rates, SAMPLE_INTERVAL, TopicReaders};
 pub use replica_manager::RoleChanges;

@@ -13,7 +13,8 @@ use metrics::Counter;
 use rustix::fs::sendfile;
 use rustix::io::Errno;
 use tidegate_cluster::FileRange;
-use tidegate_model::tasks::{Running, run_read};
+use tidegate_cluster::stored::start_read;
+use tidegate_model::tasks::Running;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
@@ -89,7 +90,7 @@ impl FileSender {
         }
         let load = || {
             let range = range.clone();
-            run_read(move || range.load())
+            start_read(range.owner, move || range.load())
         };
         let loaded = ready!(Pin::new(self.loading.get_or_insert_with(load)).poll(context));
         self.loading = None;

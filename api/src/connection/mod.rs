@@ -30,6 +30,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use hyper::server::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
+use tidegate_cluster::{Limit, LimitKind};
 use tidegate_listener::accept::{ConnectionGuard, ShutdownStage};
 use tidegate_listener::client::Client;
 use tidegate_listener::stream::Stream;
@@ -46,6 +47,7 @@ pub(crate) use self::service::Shortcut;
 use self::socket::Socket;
 use crate::headers::EVENT_STREAM;
 use crate::response::stored_batches::sendfile_bytes;
+use crate::state::WaitingBodies;
 
 /// A connection without traffic for this long is closed: between requests, or because its client stopped reading. This
 /// is longer than any request may wait for new records.
@@ -56,6 +58,7 @@ const H2_PREFACE_START: &[u8] = b"PRI";
 const H2_STREAMS_MAX: u32 = 256;
 const H2_STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const H2_CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
+const H2_WAITING_BODIES_MAX: usize = (H2_CONNECTION_WINDOW_BYTES / H2_STREAM_WINDOW_BYTES) as usize - 1;
 const H2_SEND_BUFFER_BYTES: usize = 512 << 10;
 const H2_PING_INTERVAL: Duration = Duration::from_secs(30);
 const H2_PING_TIMEOUT: Duration = Duration::from_secs(20);
@@ -202,6 +205,8 @@ impl HttpServer {
             activity: Arc::clone(activity),
             guard: guard.clone(),
             sendfile_queue: None,
+            waiting_bodies: is_http2
+                .then(|| WaitingBodies(Limit::new(LimitKind::WaitingBodies, H2_WAITING_BODIES_MAX))),
         };
         if is_http2 {
             Box::pin(self.http2.serve_connection(socket, service))

@@ -25,6 +25,7 @@ use tidegate_listener::client::Client;
 use super::activity::{Activity, BUSY, IDLE, RequestConnection, UPGRADED};
 use super::placeholders::{PlaceholderBody, SendfileQueue};
 use crate::response::stored_batches;
+use crate::state::WaitingBodies;
 
 /// Answers a request without the router, or returns it unchanged.
 pub(crate) type Shortcut =
@@ -38,6 +39,7 @@ pub(super) struct HttpService {
     pub(super) shortcut: Shortcut,
     pub(super) client: Arc<Client>,
     pub(super) activity: Arc<Activity>,
+    pub(super) waiting_bodies: Option<WaitingBodies>,
     pub(super) guard: ConnectionGuard,
     /// Takes stored batches that are sent by `sendfile`; `None` if the connection can only write bytes.
     pub(super) sendfile_queue: Option<Arc<SendfileQueue>>,
@@ -72,6 +74,9 @@ impl hyper::service::Service<Request<Incoming>> for HttpService {
         request.extensions_mut().insert(Arc::clone(&self.client));
         if !request.body().is_end_stream() {
             request.extensions_mut().insert(RequestConnection(Arc::clone(&self.activity)));
+            if let Some(waiting_bodies) = &self.waiting_bodies {
+                request.extensions_mut().insert(waiting_bodies.clone());
+            }
         }
         if request.headers().contains_key(UPGRADE) {
             request.extensions_mut().insert(self.guard.clone());

@@ -11,7 +11,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use http_body::Body as _;
 use http_body_util::BodyExt;
-use tidegate_cluster::{Gateway, LimitKind};
+use tidegate_cluster::{Gateway, Limit, LimitKind};
 use tidegate_model::tasks::run_blocking;
 
 use crate::request::ContentCoding;
@@ -45,7 +45,7 @@ pub(super) async fn response(
         // without compression.
         Err(error) => return Response::from_parts(parts, Body::new(http_body_util::StreamBody::new(failing(error)))),
     };
-    match compress_on_thread(coding, plain.clone(), caller).await {
+    match compress_on_thread(coding, plain.clone(), caller.map(|caller| caller.limit(LimitKind::Threads))).await {
         Some(compressed) if compressed.len() < plain.len() => {
             parts.headers.remove(CONTENT_LENGTH);
             parts.headers.insert(CONTENT_ENCODING, coding.header_value());
@@ -91,12 +91,12 @@ fn weaken_etag(headers: &mut HeaderMap) {
 }
 
 /// Returns `None` if no thread is free, because a busy node serves its clients better by sending the plain body.
-async fn compress_on_thread(coding: ContentCoding, plain: Bytes, caller: Option<&Gateway>) -> Option<Vec<u8>> {
+async fn compress_on_thread(coding: ContentCoding, plain: Bytes, threads: Option<&Limit>) -> Option<Vec<u8>> {
     if plain.len() <= INLINE_BYTES_MAX {
         return compress(coding, &plain);
     }
 
-    let permit = caller.map(|caller| caller.limit(LimitKind::Threads).admit(1)).transpose().ok()?;
+    let permit = threads.map(|threads| threads.admit(1)).transpose().ok()?;
     let job = move || {
         let _permit = permit;
         compress(coding, &plain)
@@ -131,4 +131,18 @@ fn compress(coding: ContentCoding, plain: &[u8]) -> Option<Vec<u8>> {
         }
     }
     Some(compressed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_large_body_is_compressed_only_with_a_permit() {
+        for size in [0, 1] {
+            let plain = Bytes::from(vec![0; INLINE_BYTES_MAX + 1]);
+            let threads = Limit::new(LimitKind::Threads, size);
+            assert_eq!(compress_on_thread(ContentCoding::Gzip, plain, Some(&threads)).await.is_some(), size > 0);
+        }
+    }
 }

@@ -11,10 +11,10 @@ use tokio::time::Instant;
 
 use super::endpoint::{HttpClient, IDLE_TIMEOUT};
 
-/// How long a queue waits for its turn before it receives again.
-const TURN_WAIT: Duration = Duration::from_mins(15);
-/// How long a queue may keep the connection of its turn unused, while it receives the record for it.
-const TURN_GRACE: Duration = Duration::from_secs(30);
+/// How long a queue waits for a connection before it receives again.
+const PERMIT_WAIT: Duration = Duration::from_mins(15);
+/// How long a queue may keep a connection that it has waited for unused, while it receives the record for it.
+const FIRST_USE_GRACE: Duration = Duration::from_secs(30);
 
 /// Dropping a connection closes its socket.
 #[derive(Debug)]
@@ -49,11 +49,11 @@ impl Connections {
     }
 
     /// Waits for one connection of the owner. This is for a queue that has none.
-    pub(super) fn wait_for_turn(&self) -> BoxFuture<'static, Result<Connection, Error>> {
+    pub(super) fn wait_for_permit(&self) -> BoxFuture<'static, Result<Connection, Error>> {
         let limit = self.of_owner.clone();
         Box::pin(async move {
             let mut permit = Permits::default();
-            permit.wait(&limit, 1, Instant::now() + TURN_WAIT).await?;
+            permit.wait(&limit, 1, Instant::now() + PERMIT_WAIT).await?;
             Ok(Connection { client: None, _permit: permit })
         })
     }
@@ -70,7 +70,7 @@ impl Connections {
         let is_contended = self.is_contended();
         self.idle.retain(|(connection, since)| match connection.client {
             Some(_) => !is_contended && now < *since + IDLE_TIMEOUT,
-            None => now < *since + TURN_GRACE,
+            None => now < *since + FIRST_USE_GRACE,
         });
     }
 
@@ -96,8 +96,8 @@ mod tests {
         assert_eq!((limit.used(), connections.available()), (3, 3));
 
         let reused = connections.take().unwrap();
-        connections.put_back(reused, start + TURN_GRACE);
-        connections.expire(start + TURN_GRACE);
+        connections.put_back(reused, start + FIRST_USE_GRACE);
+        connections.expire(start + FIRST_USE_GRACE);
         assert_eq!((limit.used(), connections.available()), (1, 3));
     }
 }

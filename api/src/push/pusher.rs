@@ -47,7 +47,7 @@ pub(super) struct Pusher {
     endpoint: Option<Endpoint>,
     flow: Flow,
     connections: Connections,
-    turn: Option<Turn>,
+    connection_wait: Option<ConnectionWait>,
     quota: QuotaWait,
     /// The queue's own share of the memory for pushes.
     memory: Limit,
@@ -61,7 +61,7 @@ pub(super) struct Pusher {
 }
 
 /// The wait for a connection.
-struct Turn {
+struct ConnectionWait {
     connection: BoxFuture<'static, Result<Connection, Error>>,
     since: Instant,
 }
@@ -85,7 +85,7 @@ impl Pusher {
             node,
             queue,
             endpoint: None,
-            turn: None,
+            connection_wait: None,
             quota: QuotaWait::default(),
             flow: Flow::new(push.concurrency, Instant::now()),
             push,
@@ -106,8 +106,8 @@ impl Pusher {
         loop {
             let now = Instant::now();
             let may_receive = self.endpoint.is_some() && self.error.as_ref().is_none_or(|(_, end)| *end <= now);
-            if receiving.is_none() && self.turn.is_none() && may_receive && self.is_within_quota(now) {
-                // A queue without a connection asks for a turn only when it has a record.
+            if receiving.is_none() && self.connection_wait.is_none() && may_receive && self.is_within_quota(now) {
+                // A queue without a connection waits for one only when it has a record.
                 let available = self.connections.available().max(self.requests.is_empty().into());
                 receiving = self.receive(self.flow.room(now).min(available));
             }
@@ -117,8 +117,8 @@ impl Pusher {
                     receiving = None;
                     self.begin(received);
                 }
-                Some(granted) = OptionFuture::from(self.turn.as_mut().map(|turn| &mut turn.connection)) => {
-                    self.turn = None;
+                Some(granted) = OptionFuture::from(self.connection_wait.as_mut().map(|wait| &mut wait.connection)) => {
+                    self.connection_wait = None;
                     granted.into_iter().for_each(|connection| self.connections.put_back(connection, Instant::now()));
                 }
                 Some(Ok(sent)) = self.requests.join_next() => self.end(sent),
@@ -130,6 +130,7 @@ impl Pusher {
 
         // A receive that is dropped while its records are on their way costs them a lease.
         self.endpoint = None;
+        self.connection_wait = None;
         if let Ok(Some(received)) = timeout(LAST_RECEIVE_WAIT, OptionFuture::from(receiving)).await {
             self.begin(received);
         }
@@ -188,8 +189,8 @@ impl Pusher {
             && self.flow.room(Instant::now()) > 0
         {
             let Some(mut connection) = self.connections.take() else {
-                let turn = || Turn { connection: self.connections.wait_for_turn(), since: Instant::now() };
-                self.turn = self.requests.is_empty().then(turn);
+                let wait = || ConnectionWait { connection: self.connections.wait_for_permit(), since: Instant::now() };
+                self.connection_wait = self.requests.is_empty().then(wait);
                 break;
             };
 
@@ -260,7 +261,7 @@ impl Pusher {
         let paused = is_paused.then(|| "the endpoint has asked for a long pause with Retry-After".to_owned());
         let is_throttled = self.runner.charge(Direction::Out, 0) > LONG_WAIT;
         let throttled = is_throttled.then(|| "its user has used up the quota bytes_out_per_second".to_owned());
-        let is_waiting = self.turn.as_ref().is_some_and(|turn| turn.since.elapsed() > LONG_WAIT);
+        let is_waiting = self.connection_wait.as_ref().is_some_and(|wait| wait.since.elapsed() > LONG_WAIT);
         let waiting = is_waiting.then(|| "other queues have all connections of the node, or of the owner".to_owned());
         let stall = gone.or(self.error.clone().map(|(detail, _)| detail)).or(paused).or(down).or(throttled);
         self.stall.set(&self.node, &self.queue, stall.or(waiting)).await;

@@ -5,7 +5,7 @@
 //! `request-timeout`.
 //!
 //! `Content-Length` reserves no memory beyond 256 KiB. Bytes count in the node's limit when they arrive, until the
-//! [`Permit`] is dropped.
+//! [`BodyMemory`] is dropped.
 
 use std::time::{Duration, Instant};
 
@@ -16,12 +16,12 @@ use bytes::{Buf, Bytes, BytesMut};
 use futures_util::future::poll_immediate;
 use http_body::Body as _;
 use http_body_util::BodyExt;
-use tidegate_cluster::{Limit, Permit, Permits};
+use tidegate_cluster::LimitKind;
 use tidegate_types::compression::CompressionError;
 use tidegate_types::{Codec, ErrorCode, Limits};
 
 use super::decode::{Decoder, content_coding, undecodable};
-use super::upload::{SMALL_BODY_BYTES, read_in_turn};
+use super::upload::{BodyLimits, BodyMemory, Upload};
 use crate::error::ApiError;
 use crate::state::ApiState;
 
@@ -33,22 +33,9 @@ const YIELD_BYTES: usize = 1 << 20;
 /// would keep it open.
 const BYTES_PER_SECOND_MIN: u64 = 64 << 10;
 /// The buffer for a body with a `Content-Length` is allocated at once up to this size.
-const BUFFER_BYTES_MAX: u64 = 256 << 10;
+const BUFFER_BYTES_MAX: usize = 256 << 10;
 /// The longest time for a whole body of any size.
 const WHOLE_MAX: Duration = Duration::from_secs(600);
-
-/// Counts a body in the node's limits. Keep it as long as the bytes.
-#[derive(Debug)]
-pub struct BodyMemory {
-    _bytes: Permit,
-    _turn: Permits,
-}
-
-impl From<Permit> for BodyMemory {
-    fn from(bytes: Permit) -> Self {
-        Self { _bytes: bytes, _turn: Permits::default() }
-    }
-}
 
 /// Reads and decompresses a whole body.
 ///
@@ -56,24 +43,15 @@ impl From<Permit> for BodyMemory {
 /// 413 `body-too-large`, 415 `unsupported-content-encoding`, 400 `malformed-body`, 408 `request-timeout`, 503
 /// `overloaded`, `starting` or `draining`.
 pub async fn read_body(state: &ApiState, headers: &HeaderMap, body: Body) -> Result<(Bytes, BodyMemory), ApiError> {
-    let caller = state.gateway()?;
-    let limits = state.limits();
-    let read = |body| read_whole(caller.request_memory(), limits, headers, body);
-
-    let length = body.size_hint().exact().and_then(|length| usize::try_from(length).ok());
-    let (result, turn) = match length.filter(|length| SMALL_BODY_BYTES < *length && *length <= limits.body_bytes) {
-        Some(length) => Box::pin(read_in_turn(caller, length, body, read)).await.map_err(refuse)?,
-        None => (read(body).await, Permits::default()),
-    };
-    result.map(|(bytes, permit)| (bytes, BodyMemory { _bytes: permit, _turn: turn }))
+    read_whole(&(state.gateway()?, state.waiting_bodies.clone()), state.limits(), headers, body).await
 }
 
 async fn read_whole(
-    admission: &Limit,
+    admission: &dyn BodyLimits,
     limits: &Limits,
     headers: &HeaderMap,
     body: Body,
-) -> Result<(Bytes, Permit), ApiError> {
+) -> Result<(Bytes, BodyMemory), ApiError> {
     if is_snappy(headers) {
         return Box::pin(read_snappy(admission, limits, headers, body)).await;
     }
@@ -81,11 +59,11 @@ async fn read_whole(
 }
 
 async fn read_snappy(
-    admission: &Limit,
+    admission: &dyn BodyLimits,
     limits: &Limits,
     headers: &HeaderMap,
     body: Body,
-) -> Result<(Bytes, Permit), ApiError> {
+) -> Result<(Bytes, BodyMemory), ApiError> {
     let mut as_sent = headers.clone();
     as_sent.remove(CONTENT_ENCODING);
     let (packed, mut permit) = read_streamable(admission, limits, &as_sent, body).await?;
@@ -94,7 +72,7 @@ async fn read_snappy(
         Err(CompressionError::TooLarge { .. }) => return Err(too_large(limits)),
         Err(CompressionError::Malformed { .. }) => return Err(undecodable()),
     };
-    permit.grow(plain.len()).map_err(refuse)?;
+    permit.small.grow(plain.len()).map_err(refuse)?;
     Ok((plain.into(), permit))
 }
 
@@ -107,32 +85,44 @@ fn is_snappy(headers: &HeaderMap) -> bool {
 }
 
 async fn read_streamable(
-    admission: &Limit,
+    admission: &dyn BodyLimits,
     limits: &Limits,
     headers: &HeaderMap,
     body: Body,
-) -> Result<(Bytes, Permit), ApiError> {
+) -> Result<(Bytes, BodyMemory), ApiError> {
     let mut arriving = Arriving::new(limits, headers, body)?;
     arriving.is_whole = true;
     if arriving.decoder.is_none() {
         let Some(first) = arriving.frame().await? else {
-            return Ok((Bytes::new(), admission.admit(0)?));
+            return Ok((Bytes::new(), admission.of(LimitKind::Requests).empty_permit().into()));
         };
         if arriving.body.is_end_stream() {
             check_size(first.len(), limits)?;
             // The client cannot delay this body any more, so a small produce is spared the count in its caller's share.
-            let permit = admission.whole().admit(first.len()).map_err(refuse)?;
-            return Ok((first, permit)); // Most bodies arrive in one part and are not copied.
+            let permit = admission.of(LimitKind::Requests).whole().admit(first.len()).map_err(refuse)?;
+            return Ok((first, permit.into())); // Most bodies arrive in one part and are not copied.
         }
         arriving.pending = first;
     }
-    let mut permit = admission.admit(0).map_err(refuse)?;
-    let mut whole = BytesMut::with_capacity(arriving.buffer_bytes());
-    while let Some(read) = arriving.read(&mut whole).await? {
+    Box::pin(read_parts(admission, limits, arriving)).await
+}
+
+async fn read_parts(
+    admission: &dyn BodyLimits,
+    limits: &Limits,
+    mut arriving: Arriving,
+) -> Result<(Bytes, BodyMemory), ApiError> {
+    let length = arriving.plain_length();
+    let mut upload = Upload::new(admission, length, limits.body_bytes);
+    let mut whole = BytesMut::with_capacity(length.unwrap_or(0).min(BUFFER_BYTES_MAX));
+    let started = arriving.started;
+    while upload.large.await_client(arriving.read(&mut whole)).await?.is_some() {
         check_size(whole.len(), limits)?;
-        permit.grow(read).map_err(refuse)?;
+        upload.count(whole.len()).await.map_err(refuse)?;
+        // A wait for memory is not the fault of the client.
+        arriving.started = started + upload.waited;
     }
-    Ok((whole.freeze(), permit))
+    Ok((whole.freeze(), upload.finish()))
 }
 
 fn check_size(size: usize, limits: &Limits) -> Result<(), ApiError> {
@@ -196,10 +186,9 @@ impl Arriving {
         })
     }
 
-    /// The size to allocate for the whole body at first.
-    fn buffer_bytes(&self) -> usize {
-        let plain = self.length.filter(|_| self.decoder.is_none());
-        usize::try_from(plain.unwrap_or(0).min(BUFFER_BYTES_MAX)).unwrap_or(0)
+    /// The stated length of a body that is not compressed.
+    fn plain_length(&self) -> Option<usize> {
+        self.length.filter(|_| self.decoder.is_none()).and_then(|length| length.try_into().ok())
     }
 
     /// Appends decompressed bytes to `to`. Returns their number, or `None` at the end of the body. If this future is
@@ -303,7 +292,7 @@ mod tests {
     use axum::http::HeaderValue;
     use axum::http::header::CONTENT_ENCODING;
     use futures_util::{StreamExt, stream};
-    use tidegate_cluster::LimitKind;
+    use tidegate_cluster::Limit;
 
     use super::*;
 
@@ -340,14 +329,15 @@ mod tests {
         let (read, permit) =
             read_whole(&admission, &limits(), &HeaderMap::new(), Body::from(whole.clone())).await.unwrap();
         assert_eq!(read.as_ptr(), whole.as_ptr(), "one piece is not copied");
-        assert_eq!((permit.amount(), admission.used()), (5000, 5000));
+        assert_eq!(admission.used(), 5000);
         drop(permit);
         let many = pieces(vec![b"ab".to_vec(), vec![], b"c".to_vec()]);
         let (read, permit) = read_whole(&admission, &limits(), &HeaderMap::new(), many).await.unwrap();
-        assert_eq!((read.as_ref(), permit.amount()), (b"abc".as_slice(), 3));
+        assert_eq!((read.as_ref(), admission.used()), (b"abc".as_slice(), 3));
+        drop(permit);
         let coded: Vec<Vec<u8>> = gzipped(&[9; 90_000]).chunks(11).map(<[u8]>::to_vec).collect();
-        let (read, permit) = read_whole(&admission, &limits(), &gzip_headers(), pieces(coded)).await.unwrap();
-        assert!(read == vec![9; 90_000] && permit.amount() == 90_000);
+        let (read, _permit) = read_whole(&admission, &limits(), &gzip_headers(), pieces(coded)).await.unwrap();
+        assert!(read == vec![9; 90_000] && admission.used() == 90_000);
     }
 
     /// A block of snappy is decompressed. One that is damaged or states a size over the limit is refused.

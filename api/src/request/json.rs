@@ -78,7 +78,7 @@ impl<T: DeserializeOwned> FromRequest<ApiState> for Json<T> {
 
     async fn from_request(request: Request<Body>, state: &ApiState) -> Result<Self, ApiError> {
         let (parts, body) = request.into_parts();
-        let state = state.of_request(&parts);
+        let state = &state.of_request(&parts);
         require_json(&parts.headers)?;
         let (bytes, _) = read_body(state, &parts.headers, body).await?;
         // A long poll keeps its body, so even a small one counts in the caller's share.

@@ -9,30 +9,23 @@
 
 use std::convert::Infallible;
 use std::ops::Range;
-use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use axum::http::HeaderMap;
 use axum::http::header::CONTENT_LENGTH;
 use bytes::{Bytes, BytesMut};
-use tidegate_cluster::{Limit, Permit};
 use tidegate_types::{ErrorCode, Limits};
 
 use super::body::{Arriving, refuse};
 use super::text_start::JsonStart;
+use super::upload::{BodyLimits, BodyMemory, SMALL_START_BYTES, Upload};
 use crate::error::ApiError;
 use crate::state::ApiState;
 
 /// The longest incomplete line that a pausing client may leave in memory. Programs write up to this much to a pipe at
 /// once, and their writes seldom end with a line. The rest of a longer line has to follow within
 /// [`Limits::body_idle_timeout_ms`].
-const PAUSED_BYTES_MAX: usize = 64 << 10;
-/// How long a body with [`Cut::Arrived`] waits for room in the node's memory limit. Other requests are refused at once,
-/// because their clients can repeat them. The client of an endless body cannot; it slows down while the node does not
-/// read.
-pub(crate) const ROOM_WAIT_MAX: Duration = Duration::from_secs(5);
-/// The interval at which such a body checks for room.
-pub(crate) const ROOM_WAIT_STEP: Duration = Duration::from_millis(20);
+const PAUSED_BYTES_MAX: usize = SMALL_START_BYTES;
 
 /// Where a piece ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,11 +40,11 @@ pub enum Cut {
 pub struct BodyLines {
     arriving: Arriving,
     cut: Cut,
-    admission: Limit,
+    admission: Box<dyn BodyLimits>,
     /// Decompressed bytes that no piece contains yet.
     buffer: BytesMut,
     /// Counts the bytes in `buffer`, except for those of an unfinished read.
-    permit: Permit,
+    upload: Upload,
     line_bytes_max: usize,
     next_line: u64,
     ended: bool,
@@ -67,7 +60,7 @@ pub struct Lines {
     /// The lines without their line feeds. Empty lines are included.
     pub lines: Vec<Bytes>,
     /// Counts their bytes in the node's memory limit.
-    pub permit: Permit,
+    pub memory: BodyMemory,
 }
 
 impl BodyLines {
@@ -76,12 +69,12 @@ impl BodyLines {
     /// # Errors
     /// 415 `unsupported-content-encoding`, 503 `overloaded`, `starting`, `draining`.
     pub fn new(state: &ApiState, headers: &HeaderMap, body: Body, cut: Cut) -> Result<Self, ApiError> {
-        let admission = state.gateway()?.request_memory().clone();
+        let admission = Box::new((state.gateway()?.clone(), state.waiting_bodies.clone()));
         Self::with_limits(admission, state.limits(), headers, body, cut)
     }
 
     fn with_limits(
-        admission: Limit,
+        admission: Box<dyn BodyLimits>,
         limits: &Limits,
         headers: &HeaderMap,
         body: Body,
@@ -92,13 +85,13 @@ impl BodyLines {
             headers.remove(CONTENT_LENGTH);
             headers
         };
-        let permit = admission.admit(0).map_err(refuse)?;
+        let upload = Upload::new(&*admission, None, limits.body_bytes);
         Ok(Self {
             arriving: Arriving::new(limits, &unbounded, body)?,
             cut,
             admission,
             buffer: BytesMut::new(),
-            permit,
+            upload,
             line_bytes_max: limits.body_bytes,
             next_line: 1,
             ended: false,
@@ -144,14 +137,19 @@ impl BodyLines {
         if found.is_empty() {
             return Ok(None);
         }
-        self.take(&found, line_start).map(Some)
+        Ok(Some(self.take(&found, line_start)))
     }
 
     /// Reads up to `bytes_max` bytes ahead while the caller writes the previous piece. This future never completes:
     /// drop it when the piece is written.
     pub async fn read_ahead(&mut self, bytes_max: usize) -> Infallible {
-        while self.buffer.len() < bytes_max && !self.ended && self.failure.is_none() {
-            self.failure = self.read_more(true).await.err();
+        // It does not wait for memory, because the previous piece holds a part of the same limits.
+        while self.upload.try_count(self.buffer.len())
+            && self.buffer.len() < bytes_max
+            && !self.ended
+            && self.failure.is_none()
+        {
+            self.failure = self.receive(true).await.err();
         }
         std::future::pending().await
     }
@@ -177,13 +175,13 @@ impl BodyLines {
     ///
     /// # Errors
     /// As [`BodyLines::next_lines`].
-    pub async fn rest(mut self) -> Result<(Bytes, Permit), ApiError> {
+    pub async fn rest(mut self) -> Result<(Bytes, BodyMemory), ApiError> {
         while !self.ended {
             self.check_line(self.buffer.len(), 0)?;
             self.read_more(false).await?;
         }
         self.check_line(self.buffer.len(), 0)?;
-        Ok((self.buffer.freeze(), self.permit))
+        Ok((self.buffer.freeze(), self.upload.finish()))
     }
 
     fn check_line(&self, length: usize, lines_before: usize) -> Result<(), ApiError> {
@@ -199,44 +197,39 @@ impl BodyLines {
     }
 
     async fn read_more(&mut self, is_idle_allowed: bool) -> Result<(), ApiError> {
+        self.receive(is_idle_allowed).await?;
+        self.count_bytes().await
+    }
+
+    async fn receive(&mut self, is_idle_allowed: bool) -> Result<(), ApiError> {
         if let Some(failure) = self.failure.take() {
             return Err(failure);
         }
         self.arriving.is_idle_allowed = is_idle_allowed;
-        self.ended = self.arriving.read(&mut self.buffer).await?.is_none();
-        self.count_bytes().await
+        self.ended = self.upload.large.await_client(self.arriving.read(&mut self.buffer)).await?.is_none();
+        Ok(())
     }
 
     /// Counts the bytes in `buffer` in the node's memory limit.
     async fn count_bytes(&mut self) -> Result<(), ApiError> {
-        let started = Instant::now();
-        loop {
-            match self.permit.grow(self.buffer.len().saturating_sub(self.permit.amount())) {
-                Ok(()) => return Ok(()),
-                Err(error) if self.cut == Cut::Counted || started.elapsed() >= ROOM_WAIT_MAX => {
-                    return Err(refuse(error));
-                }
-                Err(_) => tokio::time::sleep(ROOM_WAIT_STEP).await,
-            }
-        }
+        self.upload.count(self.buffer.len()).await.map_err(refuse)
     }
 
     /// Removes the lines `found` and everything up to `end` from the buffer.
-    fn take(&mut self, found: &[Range<usize>], end: usize) -> Result<Lines, ApiError> {
+    fn take(&mut self, found: &[Range<usize>], end: usize) -> Lines {
         let block = self.buffer.split_to(end).freeze();
         if self.buffer.len() <= PAUSED_BYTES_MAX {
             // Otherwise an incomplete line would keep the memory of the whole piece while the client pauses.
             self.buffer = BytesMut::from(self.buffer.as_ref());
         }
-        // The next call counts the rest of the buffer.
-        let rest = self.admission.admit(0).map_err(refuse)?;
+        let rest = Upload::new(&*self.admission, None, self.line_bytes_max).starting_with(self.buffer.len());
         let lines = Lines {
             first_line: self.next_line,
             lines: found.iter().map(|range| block.slice(range.clone())).collect(),
-            permit: std::mem::replace(&mut self.permit, rest),
+            memory: std::mem::replace(&mut self.upload, rest).finish(),
         };
         self.next_line += found.len() as u64;
-        Ok(lines)
+        lines
     }
 }
 
@@ -252,12 +245,13 @@ impl std::fmt::Debug for BodyLines {
 #[cfg(test)]
 mod tests {
     use std::io::{self, Write};
+    use std::time::Duration;
 
     use axum::http::HeaderValue;
     use axum::http::header::CONTENT_ENCODING;
     use futures_util::{FutureExt, StreamExt, stream};
     use proptest::prelude::*;
-    use tidegate_cluster::LimitKind;
+    use tidegate_cluster::{Limit, LimitKind};
 
     use super::*;
 
@@ -266,7 +260,7 @@ mod tests {
     }
 
     fn reader(admission: &Limit, headers: &HeaderMap, body: Body, cut: Cut) -> BodyLines {
-        BodyLines::with_limits(admission.clone(), &limits(), headers, body, cut).unwrap()
+        BodyLines::with_limits(Box::new(admission.clone()), &limits(), headers, body, cut).unwrap()
     }
 
     async fn all_lines(
@@ -364,20 +358,18 @@ mod tests {
         assert_eq!(arrived(&["one\ntwo\n", &long], false).await, (whole(), Some(ErrorCode::RequestTimeout)));
     }
 
-    /// If the node's memory limit is reached, [`Cut::Counted`] fails and [`Cut::Arrived`] waits for room.
     #[tokio::test]
-    async fn endless_bodies_wait_for_room() {
-        let admission = Limit::new(LimitKind::Requests, 10);
-        let taken = admission.admit(8).unwrap();
-        let body = || Body::from("line\n");
-        let refused =
-            reader(&admission, &HeaderMap::new(), body(), Cut::Counted).next_lines(1000, 1 << 20).await.unwrap_err();
-        assert_eq!(refused.code(), ErrorCode::Overloaded);
-        let mut waiting = reader(&admission, &HeaderMap::new(), body(), Cut::Arrived);
-        let mut piece = Box::pin(waiting.next_lines(1000, 1 << 20));
-        assert!((&mut piece).now_or_never().is_none(), "there is no room yet");
-        drop(taken);
-        assert_eq!(piece.await.unwrap().map(|piece| piece.lines.len()), Some(1));
+    async fn lines_wait_for_memory() {
+        for cut in [Cut::Counted, Cut::Arrived] {
+            let admission = Limit::new(LimitKind::Requests, 10);
+            let taken = admission.admit(8).unwrap();
+            let mut waiting = reader(&admission, &HeaderMap::new(), Body::from("line\n"), cut);
+            let mut piece = Box::pin(waiting.next_lines(1000, 1 << 20));
+            assert!((&mut piece).now_or_never().is_none(), "there is no room yet");
+
+            drop(taken);
+            assert_eq!(piece.await.unwrap().map(|piece| piece.lines.len()), Some(1));
+        }
     }
 
     proptest! {

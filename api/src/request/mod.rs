@@ -19,11 +19,10 @@ mod strict;
 mod text_start;
 mod upload;
 
-pub use body::{BodyMemory, read_body};
+pub use body::read_body;
 pub use decode::ContentCoding;
 pub use json::{Handling, IgnoredFields, Json, OptionalJson, Unaudited, parse_json, parse_json_as};
 pub use lines::{BodyLines, Cut, Lines};
-pub(crate) use lines::{ROOM_WAIT_MAX, ROOM_WAIT_STEP};
 pub(crate) use negotiation::accepted_coding;
 pub use negotiation::{accepts_coding, content_type, etag_matches, is_json, is_json_lines, require_json};
 pub use path::{
@@ -37,3 +36,4 @@ pub(crate) use path::{
 pub(crate) use query::parse as parse_query;
 pub use query::{NoParameters, Query, require_range};
 pub use text_start::{JsonStart, is_utf16, without_bom};
+pub use upload::BodyMemory;

@@ -17,9 +17,9 @@ use axum::http::{HeaderMap, HeaderValue, Response, StatusCode};
 use bytes::Bytes;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use metrics::Counter;
-use tidegate_cluster::stored::Pieces;
+use tidegate_cluster::stored::{Pieces, start_read};
 use tidegate_cluster::{Error, FileRange, FileRanges, Limit, Permit};
-use tidegate_model::tasks::{Running, run_read};
+use tidegate_model::tasks::Running;
 
 use super::counted_body::counted;
 
@@ -94,7 +94,7 @@ impl FileBody {
 
     fn read_next(&mut self) -> Option<Running<io::Result<Vec<u8>>>> {
         let pieces = self.pieces.next_group()?;
-        Some(run_read(move || FileRange::read_all(&pieces)))
+        Some(start_read(pieces.first()?.owner, move || FileRange::read_all(&pieces)))
     }
 }
 

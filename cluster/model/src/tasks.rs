@@ -14,7 +14,8 @@ use futures_util::future::BoxFuture;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::{JoinError, JoinHandle};
 
-const READ_THREADS_MAX: usize = 128;
+/// The number of threads of [`run_read`].
+pub const READ_THREADS_MAX: usize = 128;
 
 /// Only its blocking threads are used.
 static READ_THREADS: LazyLock<Runtime> = LazyLock::new(|| {

@@ -22,7 +22,7 @@ use crate::limits::{Limit, LimitKind};
 use crate::partition::{Partition, PartitionOffsets};
 use crate::rates::NodeTraffic;
 use crate::replica_manager::PartitionRegistry;
-use crate::stored::{ReadRange, read_blocking};
+use crate::stored::{ReadOwner, ReadRange};
 
 /// How long a watch waits for a change.
 pub(super) const WATCH_WAIT: Duration = Duration::from_secs(5);
@@ -253,8 +253,8 @@ impl OwnPartitions {
     async fn trim(&self, of: &PartitionRef, before: u64) -> Result<Offset, Error> {
         let trim = async {
             let trims = self.registry.limits().of(LimitKind::Trims);
-            let turn = self.get(of)?.trim_turn(trims, Instant::now() + WRITE_WAIT).await?;
-            self.get(of)?.trim_replicas(before, turn).await
+            let permits = self.get(of)?.trim_permits(trims, Instant::now() + WRITE_WAIT).await?;
+            self.get(of)?.trim_replicas(before, permits).await
         };
         timeout(WRITE_WAIT, trim).await.unwrap_or(Err(Error::WriteTimeout))
     }
@@ -275,13 +275,17 @@ pub(super) async fn search(
         Search::Timestamp(millis) => reader.find_timestamp(Timestamp::from_millis(millis), end),
         Search::MaxTimestamp => reader.find_max_timestamp(end),
     };
-    read_blocking(find).await
+    Ok(searches_of(partition).read(find).await??)
 }
 
 /// The offset from which a log has `count` records below `end`.
 pub(super) async fn tail(partition: &Partition, count: u64, end: Offset) -> Result<Offset, Error> {
     let reader = partition.reader().clone();
-    read_blocking(move || reader.tail(count, end)).await
+    Ok(searches_of(partition).read(move || reader.tail(count, end)).await??)
+}
+
+fn searches_of(partition: &Partition) -> ReadOwner {
+    ReadOwner::Search(std::ptr::from_ref(partition).addr())
 }
 
 /// The present state of a log of this node.

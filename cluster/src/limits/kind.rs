@@ -42,6 +42,8 @@ kinds! {
     KafkaRequests "kafka_request_bytes" "decoded requests of Kafka's clients",
     KafkaJoins "kafka_join_bytes" "requests of Kafka's clients that wait for a rebalance",
     Uploads "upload_bytes" "large bodies of requests that are being received or written",
+    WaitingBodies "waiting_bodies" "bodies of this connection that wait for memory",
+    UploadReserve "upload_reserve_bytes" "memory that completes large bodies of requests",
     Requests "request_bytes" "bytes of requests under way on the node",
     Forwarded "forwarded_requests" "requests waiting for other nodes",
     ForwardedBytes "forwarded_bytes" "bytes waiting for other nodes",
@@ -68,6 +70,7 @@ kinds! {
     FileRemovals "file_removals" "removals of files",
     Segments "segment_changes" "changes of the partition's segments",
     Trims "trims" "trims of the node",
+    DiskReads "disk_reads" "reads that wait for the disk",
     Threads "threads" "large requests that are being parsed or encoded",
     Cores "cores" "filters and decompressions that are running",
 }

@@ -26,6 +26,8 @@ struct Inner {
     /// The size of the whole limit, also in a share.
     size: usize,
     used: AtomicUsize,
+    /// The part of `used` that [`PausedPermit`]s hold.
+    paused: AtomicUsize,
     /// What this is a share of.
     parent: Option<Limit>,
     /// Only the whole limit has waiters. The flag saves the lock while there are none.
@@ -48,13 +50,22 @@ struct Owner {
     /// When its first waiter arrived. A waiter that gives up does not reset this, because a limit could then be stuck
     /// without any long wait.
     since: Instant,
-    /// By ticket. It is never empty.
-    waiters: BTreeMap<u64, Waiter>,
+    /// It is never empty.
+    waiters: BTreeMap<Ticket, Waiter>,
+}
+
+/// A place in an owner's queue. Work that resumes comes first, because it already holds a part of the limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Ticket {
+    is_new: bool,
+    number: u64,
 }
 
 #[derive(Debug)]
 struct Waiter {
     amount: usize,
+    /// What its paused permit holds.
+    held: usize,
     since: Instant,
     grant: oneshot::Sender<Permit>,
 }
@@ -111,13 +122,26 @@ impl Limit {
     #[must_use]
     pub fn share_of_class(&self, class: usize) -> Self {
         let classes = &mut self.0.queue.lock().classes;
-        let share = classes.get(&class).and_then(Weak::upgrade).map_or_else(|| self.share(), Self);
+        if let Some(known) = classes.get(&class).and_then(Weak::upgrade) {
+            return Self(known);
+        }
+
+        let share = self.share();
+        classes.retain(|_, share| share.strong_count() > 0);
         classes.insert(class, Arc::downgrade(&share.0));
         share
     }
 
     fn below(parent: Option<Self>, kind: LimitKind, size: usize) -> Self {
-        Self(Arc::new(Inner { kind, size, used: 0.into(), parent, has_waiters: false.into(), queue: Mutex::default() }))
+        Self(Arc::new(Inner {
+            kind,
+            size,
+            used: 0.into(),
+            paused: 0.into(),
+            parent,
+            has_waiters: false.into(),
+            queue: Mutex::default(),
+        }))
     }
 
     /// What it counts.
@@ -128,6 +152,11 @@ impl Limit {
     /// The limit that this is a share of, or else this limit.
     pub fn whole(&self) -> &Self {
         self.0.parent.as_ref().map_or(self, Self::whole)
+    }
+
+    /// Identifies the owner of this share for as long as the share exists.
+    pub(crate) fn owner_key(&self) -> usize {
+        Arc::as_ptr(&self.shares().last().unwrap_or(self).0).addr()
     }
 
     /// The most that it may hold now. A share shrinks when others take from the same limit.
@@ -197,6 +226,24 @@ impl Limit {
         std::iter::successors(Some(self), |level| level.0.parent.as_ref())
     }
 
+    /// The levels without the whole limit.
+    fn shares(&self) -> impl Iterator<Item = &Self> {
+        self.levels().filter(|level| level.0.parent.is_some())
+    }
+
+    fn paused(&self) -> usize {
+        self.0.paused.load(Ordering::SeqCst)
+    }
+
+    /// Whether a waiter fits once only paused permits are left. Otherwise it depends on a slow client, and must not
+    /// block the queue.
+    fn fits_beside_paused(&self, waiter: &Waiter) -> bool {
+        self.levels().all(|level| {
+            let size = if level.0.parent.is_some() { share(0, level.0.size) } else { level.0.size };
+            level.paused() == waiter.held || level.paused() + waiter.amount <= size
+        })
+    }
+
     fn overloaded(&self) -> Error {
         Error::Overloaded { what: self.0.kind.describe(self.0.parent.is_some() && self.0.kind.caps_owners()) }
     }
@@ -217,9 +264,12 @@ impl Limit {
         }
 
         self.levels().for_each(|level| _ = level.0.used.fetch_sub(amount, Ordering::SeqCst));
-        let whole = self.whole();
-        if whole.0.has_waiters.load(Ordering::SeqCst) {
-            whole.change_queue(|_| ());
+        self.serve_waiters();
+    }
+
+    fn serve_waiters(&self) {
+        if self.has_waiters() {
+            self.whole().change_queue(|_| ());
         }
     }
 
@@ -238,7 +288,7 @@ impl Limit {
         result
     }
 
-    async fn wait(&self, amount: usize, deadline: Instant) -> Result<Permit, Error> {
+    async fn wait(&self, amount: usize, held: usize, deadline: Instant) -> Result<Permit, Error> {
         let whole = self.whole();
         if amount == 0 {
             return Ok(self.empty_permit());
@@ -248,7 +298,7 @@ impl Limit {
         }
 
         let (grant, mut granted) = oneshot::channel();
-        let waiter = Waiter { amount: amount.min(self.0.size), since: Instant::now(), grant };
+        let waiter = Waiter { amount: amount.min(self.0.size - held), held, since: Instant::now(), grant };
         let _place = Place { share: self, ticket: whole.change_queue(|queue| queue.push(self, waiter)) };
         if Instant::now() >= deadline {
             return granted.try_recv().map_err(|_| whole.overloaded());
@@ -258,20 +308,21 @@ impl Limit {
 }
 
 impl Queue {
-    fn push(&mut self, share: &Limit, waiter: Waiter) -> u64 {
+    fn push(&mut self, share: &Limit, waiter: Waiter) -> Ticket {
         self.tickets += 1;
+        let ticket = Ticket { is_new: waiter.held == 0, number: self.tickets };
         match self.owners.iter_mut().find(|owner| owner.share == *share) {
-            Some(owner) => _ = owner.waiters.insert(self.tickets, waiter),
+            Some(owner) => _ = owner.waiters.insert(ticket, waiter),
             None => self.owners.push_back(Owner {
                 share: share.clone(),
                 since: waiter.since,
-                waiters: [(self.tickets, waiter)].into(),
+                waiters: [(ticket, waiter)].into(),
             }),
         }
-        self.tickets
+        ticket
     }
 
-    fn remove(&mut self, share: &Limit, ticket: u64) {
+    fn remove(&mut self, share: &Limit, ticket: Ticket) {
         self.owners.retain_mut(|owner| {
             if owner.share == *share {
                 owner.waiters.remove(&ticket);
@@ -280,18 +331,27 @@ impl Queue {
         });
     }
 
-    /// Makes the permit of the next waiter, if it fits. An owner that has its share is passed over. Otherwise nobody
-    /// overtakes the next waiter, because a large one would never be served.
+    /// Makes the permit of the next waiter, if it fits. An owner that has its share is passed over, with all its
+    /// classes. Otherwise nobody overtakes the next waiter, because a large one would never be served.
     fn serve_next(&mut self) -> Option<(oneshot::Sender<Permit>, Permit)> {
-        let (place, amount) = self.owners.iter().enumerate().find_map(|(place, Owner { share, waiters, .. })| {
-            let amount = waiters.values().next()?.amount;
-            let has_share = share.0.parent.is_some() && share.used() > 0 && share.free() < amount;
-            (!has_share).then_some((place, amount))
+        let mut full = Vec::new();
+        let (place, ticket, amount) = self.owners.iter().enumerate().find_map(|(place, owner)| {
+            let (ticket, waiter) = owner.waiters.iter().find(|(_, waiter)| owner.share.fits_beside_paused(waiter))?;
+            let is_full = |level: &&Limit| {
+                full.contains(level) || (level.used() > level.paused() && level.free() < waiter.amount)
+            };
+            let Some(level) = owner.share.shares().filter(is_full).last() else {
+                return Some((place, *ticket, waiter.amount));
+            };
+            if *level != owner.share && !full.contains(&level) {
+                full.push(level);
+            }
+            None
         })?;
         self.owners[place].share.take(amount, |level| level.0.size).ok()?;
 
         let mut owner = self.owners.remove(place).expect("the place was just found");
-        let (_, waiter) = owner.waiters.pop_first().expect("an owner has a waiter");
+        let waiter = owner.waiters.remove(&ticket).expect("the ticket was just found");
         let permit = Permit { limit: owner.share.clone(), amount };
         let next_since = owner.waiters.values().next().map(|next| next.since);
         self.owners.extend(next_since.map(|since| Owner { since, ..owner }));
@@ -302,7 +362,7 @@ impl Queue {
 /// Leaves the queue when a wait ends in any way.
 struct Place<'l> {
     share: &'l Limit,
-    ticket: u64,
+    ticket: Ticket,
 }
 
 impl Drop for Place<'_> {
@@ -339,6 +399,14 @@ impl Permit {
         self.limit.release(surplus);
     }
 
+    pub(super) fn pause(self) -> PausedPermit {
+        self.limit.levels().for_each(|level| _ = level.0.paused.fetch_add(self.amount, Ordering::SeqCst));
+        if self.amount > 0 {
+            self.limit.serve_waiters();
+        }
+        PausedPermit(self)
+    }
+
     /// What it holds, in the unit of its limit.
     pub fn amount(&self) -> usize {
         self.amount
@@ -348,6 +416,36 @@ impl Permit {
 impl Drop for Permit {
     fn drop(&mut self) {
         self.limit.release(self.amount);
+    }
+}
+
+/// The permit of work that needs more of the same limit before it can end. Waiters do not count on its release.
+#[derive(Debug)]
+pub(super) struct PausedPermit(Permit);
+
+impl PausedPermit {
+    /// Waits for `more`, which must be all that the work still needs.
+    pub(super) async fn resume(self, more: usize, deadline: Instant) -> Result<Permit, Error> {
+        let mut added = self.0.limit.wait(more, self.0.amount, deadline).await?;
+        let mut permit = self.into_permit();
+        permit.amount += std::mem::take(&mut added.amount);
+        Ok(permit)
+    }
+
+    pub(super) fn into_permit(mut self) -> Permit {
+        self.take_permit()
+    }
+
+    fn take_permit(&mut self) -> Permit {
+        let amount = std::mem::take(&mut self.0.amount);
+        self.0.limit.levels().for_each(|level| _ = level.0.paused.fetch_sub(amount, Ordering::SeqCst));
+        Permit { limit: self.0.limit.clone(), amount }
+    }
+}
+
+impl Drop for PausedPermit {
+    fn drop(&mut self) {
+        drop(self.take_permit());
     }
 }
 
@@ -387,7 +485,7 @@ impl Permits {
         if let Some(held) = self.last_kind().filter(|held| *held >= wanted) {
             return Err(Error::Internal(format!("work that holds {held:?} must not wait for {wanted:?}")));
         }
-        self.held.push(limit.wait(amount, deadline).await?);
+        self.held.push(limit.wait(amount, 0, deadline).await?);
         Ok(())
     }
 

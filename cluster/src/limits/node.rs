@@ -24,8 +24,9 @@ fn size_of(kind: LimitKind, limits: &Limits, cores: usize) -> usize {
         Requests | Responses => limits.in_flight_bytes,
         KafkaFrames | KafkaReserve | KafkaRequests | KafkaResponses => limits.in_flight_bytes / 2,
         KafkaJoins | Subscriptions | Filters | Messages | KeyIndexes | QueueReads | Pushes => 256 << 20,
-        // Each body is copied once, and small requests need room too.
-        Uploads => limits.in_flight_bytes / 8 * 3,
+        // Each large body is copied into `Requests`, where small requests need room too.
+        Uploads => limits.in_flight_bytes / 8,
+        UploadReserve => limits.in_flight_bytes / 2,
         KeyLists => 64 << 20,
         Queues => 1 << 30,
         ResponseFiles => limits.response_files,
@@ -49,6 +50,8 @@ fn size_of(kind: LimitKind, limits: &Limits, cores: usize) -> usize {
         | Appends
         | Replication
         | DelayedRemovals
+        | WaitingBodies
+        | DiskReads
         | Segments => 0,
     }
 }

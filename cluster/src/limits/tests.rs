@@ -160,3 +160,83 @@ async fn waiters_that_give_up_do_not_hide_a_stall() {
     drop(first);
     assert_eq!(limit.status(later), before);
 }
+
+#[tokio::test]
+async fn the_classes_of_an_owner_stay_within_its_share() {
+    let limit = Limit::new(LimitKind::KafkaReserve, 100);
+    let owner = limit.share();
+    let classes = [0, 1, 2].map(|class| owner.share_of_class(class));
+    let _held = wait(&classes[0], 70).await;
+
+    let _beyond_the_share = queued(&classes[1], 20);
+    let _behind_it = queued(&classes[2], 1);
+    assert!(wait(&limit.share(), 20).now_or_never().is_some());
+}
+
+/// A message that needs the reserve from its first byte.
+fn incoming(length: usize, reserve: &Limit) -> Incoming {
+    Incoming::new(length, &Limit::new(LimitKind::KafkaFrames, 0), reserve)
+}
+
+/// Returns whether the bytes got memory. Otherwise the message stays in the queue.
+fn receive(message: &mut Incoming, bytes: usize) -> bool {
+    tokio::task::unconstrained(message.reserve(LONG)).now_or_never().is_some() && message.try_read(bytes, || bytes)
+}
+
+#[tokio::test]
+async fn a_message_keeps_its_place_when_its_wait_is_dropped() {
+    let reserve = Limit::new(LimitKind::KafkaReserve, 10);
+    let held = reserve.admit(10).unwrap();
+    let [mut first, mut second] = [(); 2].map(|()| incoming(10, &reserve));
+    assert!(!receive(&mut first, 1) && !receive(&mut second, 1));
+
+    drop(held);
+    assert!(!receive(&mut second, 1) && receive(&mut first, 1));
+}
+
+#[tokio::test]
+async fn a_message_that_waits_for_a_slow_client_blocks_no_other_one() {
+    let reserve = Limit::new(LimitKind::KafkaReserve, 100);
+    let [mut slow, mut large, mut small] = [90, 90, 20].map(|length| incoming(length, &reserve));
+    assert!(receive(&mut slow, 40) && !receive(&mut large, 1) && !receive(&mut small, 20));
+
+    slow.pause();
+    assert!(receive(&mut small, 20));
+    drop(small);
+    assert!(receive(&mut slow, 50));
+    drop(slow);
+    assert!(receive(&mut large, 90));
+}
+
+proptest::proptest! {
+    /// Each client has an owner, a length, the bytes of one step, and whether it pauses after each step.
+    #[test]
+    fn partial_messages_never_deadlock(
+        clients in proptest::collection::vec((0..3_usize, 1..=64_usize, 1..20_usize, proptest::bool::ANY), 1..30),
+    ) {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+        let _context = runtime.enter();
+        let reserve = Limit::new(LimitKind::KafkaReserve, 64 << 20);
+        let owners = [reserve.clone(), reserve.share(), reserve.share()];
+        let mut open = Vec::from_iter(clients.into_iter().map(|(owner, length, step, pauses)| {
+            (incoming(length << 20, &owners[owner]), length << 20, step << 20, pauses)
+        }));
+
+        while !open.is_empty() {
+            let mut has_progress = false;
+            open.retain_mut(|(message, missing, step, pauses)| {
+                let bytes = (*step).min(*missing);
+                if receive(message, bytes) {
+                    has_progress = true;
+                    *missing -= bytes;
+                }
+                if *pauses {
+                    message.pause();
+                }
+                *missing > 0
+            });
+            assert!(has_progress && reserve.used() <= reserve.size());
+        }
+        assert_eq!(reserve.used(), 0);
+    }
+}

@@ -66,10 +66,10 @@ impl Partition {
     /// being closed.
     async fn install(&self, compacted: Compacted) -> Result<bool, tidegate_storage::Error> {
         let deadline = Instant::now() + REMOVAL_WAIT;
-        let mut turn = Permits::default();
+        let mut permits = Permits::default();
         let wait = async {
-            turn.wait(self.context.limits.of(LimitKind::FileRemovals), 1, deadline).await?;
-            turn.wait(&self.segments, 1, deadline).await
+            permits.wait(self.context.limits.of(LimitKind::FileRemovals), 1, deadline).await?;
+            permits.wait(&self.segments, 1, deadline).await
         };
         let Some(Ok(())) = self.tasks.unless_closing(wait).await else { return Ok(false) };
 

@@ -81,11 +81,11 @@ impl DirectoryTasks {
         }
 
         // The permit only spares the disk, so the files are deleted without it if the wait ends otherwise.
-        let mut turn = Permits::default();
-        let _ = self.unless_closing(turn.wait(removals, 1, Instant::now() + REMOVAL_WAIT)).await;
+        let mut permits = Permits::default();
+        let _ = self.unless_closing(permits.wait(removals, 1, Instant::now() + REMOVAL_WAIT)).await;
         let delete = move || {
             let result = files.remove();
-            drop(turn);
+            drop(permits);
             result
         };
         if let Ok(Err(error)) = self.tracker.spawn_blocking(delete).await {

@@ -68,6 +68,8 @@ pub(crate) struct Assignment {
     pub(crate) is_unconfirmed: bool,
     /// As [`tidegate_model::metadata::evidence::Evidence::is_short`].
     pub(crate) is_short: bool,
+    /// Whether the controller could elect this replica without comparing its log with the others.
+    pub(crate) is_trusted: bool,
     pub(crate) moving: Option<Box<PartitionMove>>,
 }
 
@@ -98,6 +100,8 @@ impl Assignment {
             partition_epoch,
             is_unconfirmed: state.evidence.is_unconfirmed,
             is_short: state.evidence.is_short,
+            is_trusted: state.in_sync.contains(&node)
+                || (state.eligible.contains(&node) && !state.evidence.doubts.contains_key(&node)),
             moving: state.moving.clone(),
         })
     }
@@ -157,6 +161,7 @@ impl Assignment {
             partition_epoch: 0,
             is_unconfirmed: false,
             is_short: false,
+            is_trusted: true,
             moving: None,
         }
     }

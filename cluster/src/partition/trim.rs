@@ -22,11 +22,11 @@ impl Partition {
     ///
     /// # Errors
     /// [`Error::Overloaded`] at the deadline.
-    pub(crate) async fn trim_turn(&self, trims: &Limit, deadline: Instant) -> Result<Permits, Error> {
-        let mut turn = Permits::default();
-        turn.wait(&self.segments, 1, deadline).await?;
-        turn.wait(trims, 1, deadline).await?;
-        Ok(turn)
+    pub(crate) async fn trim_permits(&self, trims: &Limit, deadline: Instant) -> Result<Permits, Error> {
+        let mut permits = Permits::default();
+        permits.wait(&self.segments, 1, deadline).await?;
+        permits.wait(trims, 1, deadline).await?;
+        Ok(permits)
     }
 
     /// Removes the records before the offset `before`. Returns the new start of the log, which may be later. Once
@@ -35,14 +35,14 @@ impl Partition {
     /// # Errors
     /// [`Error::OffsetOutOfRange`] beyond the high watermark; [`Error::LeaderUnavailable`] if the partition is closed;
     /// the disk's error. [`Error::WriteOutcomeUnknown`] if the log may have been trimmed.
-    pub(crate) async fn trim(self: &Arc<Self>, before: u64, turn: Permits) -> Result<Offset, Error> {
+    pub(crate) async fn trim(self: &Arc<Self>, before: u64, permits: Permits) -> Result<Offset, Error> {
         let offsets = self.watch();
         let trim = move |log: &mut PartitionLog| {
             let to = trim_target(before, log.log_start(), offsets.borrow().high_watermark)?;
             let removed = log.trim_to(to)?;
             Ok((log.log_start(), Some(removed)))
         };
-        self.remove_segments(trim, Duration::ZERO, turn).await
+        self.remove_segments(trim, Duration::ZERO, permits).await
     }
 
     /// As [`Partition::trim`] on a leader, and waits until the in-sync followers have removed the records too.
@@ -50,7 +50,7 @@ impl Partition {
     /// # Errors
     /// Also [`Error::WriteOutcomeUnknown`] if the leadership ends before: the next leader may still have the records.
     /// [`TransactionError::Conflict`] beyond the last stable offset.
-    pub(crate) async fn trim_replicas(self: &Arc<Self>, before: u64, turn: Permits) -> Result<Offset, Error> {
+    pub(crate) async fn trim_replicas(self: &Arc<Self>, before: u64, permits: Permits) -> Result<Offset, Error> {
         let PartitionOffsets { role, high_watermark, last_stable, .. } = self.offsets();
         let mut offsets = self.watch();
         if role.refusal().is_some() {
@@ -61,7 +61,7 @@ impl Partition {
             return Err(Error::Transaction(TransactionError::Conflict));
         }
 
-        let start = self.trim(before, turn).await?;
+        let start = self.trim(before, permits).await?;
         let ended = offsets
             .wait_for(|now| now.role != role || now.followers.is_none_or(|followers| followers.log_start >= before))
             .await;
@@ -70,7 +70,7 @@ impl Partition {
 
     /// Removes the records that the topic's config no longer keeps. Returns when that is durable, or has failed. Once
     /// polled, it runs to its end.
-    pub(crate) async fn expire(self: &Arc<Self>, hold: Option<RetentionHold>, turn: Permits) {
+    pub(crate) async fn expire(self: &Arc<Self>, hold: Option<RetentionHold>, permits: Permits) {
         let offsets = self.watch();
         let config = self.config.subscribe();
         let clock = Arc::clone(&self.context.clock);
@@ -85,7 +85,7 @@ impl Partition {
             report(&id, &expired);
             Ok(((), Some(removed)))
         };
-        match self.remove_segments(expire, delay, turn).await {
+        match self.remove_segments(expire, delay, permits).await {
             Ok(()) | Err(Error::LeaderUnavailable) => {}
             Err(error) => tracing::warn!(partition = %self.id, %error, "retention deletes nothing this time"),
         }
@@ -96,7 +96,7 @@ impl Partition {
         self: &Arc<Self>,
         trim: impl FnOnce(&mut PartitionLog) -> Result<(T, Option<RemovedSegments>), Error> + Send + 'static,
         delay: Duration,
-        turn: Permits,
+        permits: Permits,
     ) -> Result<T, Error> {
         let partition = Arc::clone(self);
         let (reply, result) = oneshot::channel();
@@ -108,7 +108,7 @@ impl Partition {
                 )
             });
             let trimmed = trimmed.await.flatten();
-            drop(turn);
+            drop(permits);
 
             let tasks = partition.tasks.clone();
             let removals = partition.context.limits.of(LimitKind::FileRemovals).clone();

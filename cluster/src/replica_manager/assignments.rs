@@ -36,8 +36,12 @@ impl PartitionRegistry {
             }
         }
 
+        // Small topics come first, so that their failover does not wait for that of a large one.
+        let mut topics = Vec::from_iter(image.topics.values());
+        topics.sort_by_key(|topic| topic.partition_count());
+
         let mut after = OpenTopics::new();
-        for topic in image.topics.values() {
+        for topic in topics {
             let open = match before.get(&topic.id) {
                 Some(open) if Arc::ptr_eq(&open.topic, topic) => Arc::clone(open),
                 Some(open) => {

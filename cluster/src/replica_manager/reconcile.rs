@@ -296,10 +296,8 @@ impl PartitionRegistry {
         let ids: Vec<_> =
             slots.keys().map(|index| TopicPartition { topic: topic.name.clone(), partition: *index }).collect();
         let open = Vec::from_iter(slots.values().filter_map(Slot::partition).cloned());
-        // A failed last sync does not matter, since the log is removed.
-        stream::iter(open)
-            .for_each_concurrent(AT_ONCE_MAX, |partition| async move { drop(partition.close().await) })
-            .await;
+        // A failed last sync does not matter, since the log is removed. Two at a time leave the disk to other work.
+        stream::iter(open).for_each_concurrent(2, |partition| async move { drop(partition.close().await) }).await;
 
         for id in &ids {
             self.faults.reporter(topic.id, id.clone()).clear_all();

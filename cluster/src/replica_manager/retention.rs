@@ -88,9 +88,9 @@ impl PartitionRegistry {
         let hold = from.map(|from| RetentionHold { from: *from, ms: topic.config.queue_hold_ms });
         let trims = self.limits().of(LimitKind::Trims);
         if self.has_expired(topic, partition, hold)
-            && let Ok(turn) = partition.trim_turn(trims, Instant::now() + TRIM_WAIT).await
+            && let Ok(permits) = partition.trim_permits(trims, Instant::now() + TRIM_WAIT).await
         {
-            partition.expire(hold, turn).await;
+            partition.expire(hold, permits).await;
         }
     }
 

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use tidegate_model::error::Error;
-use tidegate_model::tasks::run_read;
 use tidegate_storage::FileRange;
 
+use super::disk_reads::ReadOwner;
 use crate::limits::Limit;
 
 /// Copying this many bytes takes about as long as sending one more range.
@@ -32,12 +32,24 @@ impl FileRanges {
     /// # Errors
     /// [`Error::Overloaded`].
     pub fn count_files(&mut self, limit: &Limit) -> Result<usize, Error> {
+        Arc::make_mut(&mut self.ranges).iter_mut().for_each(|range| range.owner = limit.owner_key());
+
         let files = FileRange::sealed_files(&self.ranges);
         if files > 0 {
             let permit = Arc::new(limit.admit(files.min(limit.whole().size() / 2))?);
             self.ranges = self.ranges.iter().map(|range| range.keeping(Arc::clone(&permit) as _)).collect();
         }
         Ok(files)
+    }
+
+    /// Counts the active segment too, for a response that cannot count it later, when the log closes it. All responses
+    /// that read the same segment share one permit.
+    ///
+    /// # Errors
+    /// [`Error::Overloaded`].
+    pub fn count_active_file(&mut self, limit: &Limit) -> Result<(), Error> {
+        let permit = || limit.admit(1).map(|permit| Arc::new(permit) as _);
+        Arc::make_mut(&mut self.ranges).iter_mut().try_for_each(|range| range.share_active_guard(permit))
     }
 
     /// The length of all ranges together, in bytes.
@@ -59,7 +71,7 @@ impl FileRanges {
     pub(crate) async fn load(&self) -> std::io::Result<()> {
         for range in self.pieces(u64::MAX) {
             if !range.is_cached()? {
-                run_read(move || range.load()).await??;
+                ReadOwner::Node.read(move || range.load()).await.map_err(std::io::Error::other)??;
             }
         }
         Ok(())

@@ -1,7 +1,10 @@
 //! Stored batches that are read from a log: into memory, or as ranges of its files.
 
+mod disk_reads;
 mod file_ranges;
 pub(crate) mod read;
 
+pub(crate) use self::disk_reads::ReadOwner;
+pub use self::disk_reads::start_read;
 pub use self::file_ranges::{FileRanges, Pieces};
-pub(crate) use self::read::{Batches, ReadRange, blocking, find, find_records, read, read_blocking};
+pub(crate) use self::read::{Batches, ReadRange, blocking, find, find_records, read};

@@ -2,10 +2,11 @@
 
 use bytes::Bytes;
 use tidegate_model::error::Error;
-use tidegate_model::tasks::{run_blocking, run_read};
+use tidegate_model::tasks::run_blocking;
 use tidegate_storage::{Isolation, Located, LogReader, ReadMode, ReadResult};
 use tidegate_types::Offset;
 
+use super::disk_reads::ReadOwner;
 use super::file_ranges::FileRanges;
 use crate::limits::{Limit, Permit};
 
@@ -155,46 +156,48 @@ pub(crate) async fn read<T: Batches>(
 ) -> Result<Option<(T, Offset)>, Error> {
     let bytes_left = usize::try_from(reader.bytes_from(range.from)).unwrap_or(usize::MAX);
     let mut permit = in_flight.admit(T::memory(bytes_left.min(range.max_bytes)))?;
-    let Some((batches, next_offset)) = find::<T>(reader, range).await? else { return Ok(None) };
+    let owner = ReadOwner::Caller(in_flight.owner_key());
+    let found = find_with(reader, owner, move |reader, mode| T::find(reader, range, mode)).await?;
+    let Some((batches, next_offset)) = found else { return Ok(None) };
     // A single batch may be larger than `max_bytes`.
     permit.grow(T::memory(batches.length()).saturating_sub(permit.amount()))?;
     Ok(Some((batches.counted(permit), next_offset)))
 }
 
-/// As [`read`], for a caller that limits its memory itself.
+/// As [`read`], for the node's own work, which limits its memory itself.
 pub(crate) async fn find<T: Batches>(reader: &LogReader, range: ReadRange) -> Result<Option<(T, Offset)>, Error> {
-    find_with(reader, move |reader, mode| T::find(reader, range, mode)).await
+    find_with(reader, ReadOwner::Node, move |reader, mode| T::find(reader, range, mode)).await
 }
 
 /// As [`find`], for the batches of [`LogReader::locate_records`].
-pub(crate) async fn find_records(reader: &LogReader, range: ReadRange) -> Result<Option<(FileRanges, Offset)>, Error> {
+pub(crate) async fn find_records(
+    reader: &LogReader,
+    range: ReadRange,
+    owner: ReadOwner,
+) -> Result<Option<(FileRanges, Offset)>, Error> {
     let ReadRange { from, to, max_bytes, isolation } = range;
-    find_with(reader, move |reader, mode| reader.locate_records(from..to, max_bytes, isolation, mode).map(Found::from))
-        .await
+    find_with(reader, owner, move |reader, mode| {
+        reader.locate_records(from..to, max_bytes, isolation, mode).map(Found::from)
+    })
+    .await
 }
 
 async fn find_with<T: Batches>(
     reader: &LogReader,
+    owner: ReadOwner,
     find: impl Fn(&LogReader, ReadMode) -> Result<Found<T>, tidegate_storage::Error> + Send + 'static,
 ) -> Result<Option<(T, Offset)>, Error> {
     let mut found = find(reader, ReadMode::Cached)?;
     if matches!(found, Found::WouldBlock) {
         metrics::counter!("tidegate_cold_reads_total").increment(1);
         let reader = reader.clone();
-        found = read_blocking(move || find(&reader, ReadMode::Blocking)).await?;
+        found = owner.read(move || find(&reader, ReadMode::Blocking)).await??;
     }
     match found {
         Found::Batches(batches, next_offset) => Ok(Some((batches, next_offset))),
         Found::Trimmed => Ok(None),
         Found::WouldBlock => Err(Error::Internal("a blocking read did not wait for the disk".to_owned())),
     }
-}
-
-/// Runs `read` on one of the threads for reads.
-pub(crate) async fn read_blocking<T: Send + 'static>(
-    read: impl FnOnce() -> Result<T, tidegate_storage::Error> + Send + 'static,
-) -> Result<T, Error> {
-    Ok(run_read(read).await.map_err(|error| Error::Internal(format!("a read was cancelled: {error}")))??)
 }
 
 /// Runs the node's own `work` on a thread that may wait for the disk.

@@ -57,7 +57,7 @@ pub(super) fn text(
 /// The memory of the requests and responses of both protocols.
 fn in_flight_bytes(broker: &Gateway) -> usize {
     use LimitKind::*;
-    let kinds = [Requests, Responses, KafkaFrames, KafkaReserve, KafkaRequests, KafkaResponses];
+    let kinds = [Uploads, UploadReserve, Requests, Responses, KafkaFrames, KafkaReserve, KafkaRequests, KafkaResponses];
     kinds.into_iter().map(|kind| broker.limit(kind).whole().used()).sum()
 }
 

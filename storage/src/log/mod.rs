@@ -285,6 +285,13 @@ impl PartitionLog {
         Ok(())
     }
 
+    /// As [`PartitionLog::epoch_end`] after [`PartitionLog::begin_epoch`] with `current`, but nothing is written.
+    pub fn epoch_end_as_leader(&self, current: LeaderEpoch, asked: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
+        let mut epochs = self.epochs.clone();
+        epochs.begin(current, self.log_end);
+        epochs.end_of(asked, self.log_end)
+    }
+
     fn publish_epochs(&self) {
         self.shared.epochs.store(Arc::new(self.epochs.clone()));
     }

@@ -29,8 +29,12 @@ pub struct FileRange {
     bytes: u64,
     /// The segment, if it was the active one. The log itself does not keep the files of sealed segments open.
     active: Option<Weak<OpenSegment>>,
-    _guard: Option<Arc<dyn Any + Send + Sync>>,
+    guard: Option<Guard>,
+    /// For whom the range is read. Storage does not interpret it.
+    pub owner: usize,
 }
+
+type Guard = Arc<dyn Any + Send + Sync>;
 
 /// The distance of the pages that are checked for being cached. Pages are cached and dropped in long runs, so samples
 /// are enough. Each check is a system call: at every 16 KiB, they took a sixth of the time of sending.
@@ -43,7 +47,7 @@ const SCRATCH_BYTES: usize = 128 << 10;
 impl FileRange {
     fn new(segment: &Segment, opened: &Arc<OpenSegment>, position: u64, bytes: u64) -> Self {
         let active = (!segment.is_sealed()).then(|| Arc::downgrade(opened));
-        Self { file: Arc::clone(&opened.file), position, bytes, active, _guard: None }
+        Self { file: Arc::clone(&opened.file), position, bytes, active, guard: None, owner: 0 }
     }
 
     /// The number of files that only these ranges may keep open. The ranges are in the order of their log.
@@ -61,8 +65,23 @@ impl FileRange {
 
     /// The same range, which also keeps `guard` for as long as it or a part of it keeps the file.
     #[must_use]
-    pub fn keeping(&self, guard: Arc<dyn Any + Send + Sync>) -> Self {
-        Self { _guard: Some(guard), ..self.clone() }
+    pub fn keeping(&self, guard: Guard) -> Self {
+        Self { guard: Some(guard), ..self.clone() }
+    }
+
+    /// Makes a range of an active segment keep the guard that other ranges of that segment keep, or else a new one.
+    ///
+    /// # Errors
+    /// That of `create`.
+    pub fn share_active_guard<E>(&mut self, create: impl FnOnce() -> Result<Guard, E>) -> Result<(), E> {
+        let Some(segment) = self.active.as_ref().map(Weak::upgrade) else { return Ok(()) };
+        let mut shared = segment.as_ref().map(|segment| segment.readers_guard.lock());
+        let guard = shared.as_ref().and_then(|shared| shared.as_ref()?.upgrade()).map_or_else(create, Ok)?;
+        if let Some(shared) = &mut shared {
+            **shared = Some(Arc::downgrade(&guard));
+        }
+        self.guard = Some(guard);
+        Ok(())
     }
 
     /// The position of the first byte in the file.

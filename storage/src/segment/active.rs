@@ -98,7 +98,7 @@ impl ActiveSegment {
         times: TimeIndex,
         index_interval_bytes: u64,
     ) -> Self {
-        let opened = Arc::new(OpenSegment { file, index, times });
+        let opened = Arc::new(OpenSegment::new(file, index, times));
         let bytes = AtomicU64::new(0);
         let max_timestamp = AtomicI64::new(i64::MIN);
         let body = Body::Active(Arc::clone(&opened));

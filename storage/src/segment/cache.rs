@@ -1,8 +1,9 @@
 //! A cache of open sealed segments (LRU). All other sealed segments have no file handle and no index in memory.
 
+use std::any::Any;
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 use parking_lot::{Mutex, MutexGuard};
 
@@ -21,9 +22,15 @@ pub(crate) struct OpenSegment {
     pub(crate) file: Arc<dyn File>,
     pub(crate) index: OffsetIndex,
     pub(crate) times: TimeIndex,
+    /// See [`FileRange::share_active_guard`](crate::FileRange::share_active_guard).
+    pub(crate) readers_guard: Mutex<Option<Weak<dyn Any + Send + Sync>>>,
 }
 
 impl OpenSegment {
+    pub(crate) fn new(file: Arc<dyn File>, index: OffsetIndex, times: TimeIndex) -> Self {
+        Self { file, index, times, readers_guard: Mutex::default() }
+    }
+
     fn index_bytes(&self) -> usize {
         // A time entry has 16 bytes in memory.
         self.index.len() * IndexEntry::BYTES + self.times.len() * (TimeEntry::BYTES + 4)
@@ -123,7 +130,7 @@ mod tests {
         let file = disk.open(Path::new("/f")).unwrap();
         let index = OffsetIndex::default();
         (0..entries).for_each(|n| index.push(IndexEntry { relative: n, position: n }));
-        Arc::new(OpenSegment { file, index, times: TimeIndex::default() })
+        Arc::new(OpenSegment::new(file, index, TimeIndex::default()))
     }
 
     /// The cache keeps the most recently used segments, up to its limit, and drops removed ones.

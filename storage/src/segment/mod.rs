@@ -203,7 +203,7 @@ impl Segment {
                 )?
             }
         };
-        Ok(Arc::new(OpenSegment { file, index, times }))
+        Ok(Arc::new(OpenSegment::new(file, index, times)))
     }
 }
 

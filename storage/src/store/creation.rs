@@ -106,8 +106,16 @@ impl Store {
         logs: &[NewLog],
         change: impl Fn(&NewLog, &Path) -> Result<T, Error>,
     ) -> Result<Vec<T>, Error> {
-        let results = logs.iter().map(|log| change(log, &self.directory_of(log))).collect::<Result<_, _>>()?;
-        file_system.sync().map_err(Error::io("sync the file system of", &self.root))?;
+        /// Other syncs, such as that of a vote, wait while the file system writes what has piled up.
+        const LOGS_PER_SYNC: usize = 256;
+
+        let mut results = Vec::with_capacity(logs.len());
+        for chunk in logs.chunks(LOGS_PER_SYNC) {
+            for log in chunk {
+                results.push(change(log, &self.directory_of(log))?);
+            }
+            file_system.sync().map_err(Error::io("sync the file system of", &self.root))?;
+        }
         Ok(results)
     }
 

@@ -35,7 +35,7 @@ PARTITIONS = 12
 STEP_SECONDS = 8
 RETRY_SECONDS = 0.2
 # The sizing guide's rows for a node, HTTP, Kafka's protocol, replication, and pushes with their records.
-MEMORY_MIB_MAX = 45 + 512 + 512 + 96 + 320
+MEMORY_MIB_MAX = 45 + 672 + 512 + 96 + 320
 FAILURES = (OSError, asyncio.IncompleteReadError)
 
 

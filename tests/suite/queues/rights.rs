@@ -94,3 +94,24 @@ fn a_dead_letter_that_is_not_written_uses_no_quota() {
     wait::until("the write fails", || queue.call("GET", "", &NULL).text().contains("is not written"));
     fill(&user, 1);
 }
+
+/// The skipped record uses up the quota for many minutes.
+#[test]
+fn records_that_a_filter_skips_count_in_the_quota_of_its_user() {
+    let node = start();
+    let user = node.admin.user("ann", &["allow all topic *", "allow all group *"]).unwrap();
+    Queue::create(&user, "q", &json!({"filter": "size(text) < 100"}));
+    let set_quota = |rate: Value| {
+        node.admin.must("PUT", "/v1/security/quotas", &json!({"principal": "User:ann", "rate": rate})).unwrap()
+    };
+    let queue = Queue::named(&node.admin, "q");
+
+    set_quota(json!({"bytes_out_per_second": 100}));
+    produce(&node.admin, &json!([{"text": "a"}, {"text": "x".repeat(100_000)}]));
+    queue.until(&json!({"ready": 1}));
+    produce(&node.admin, &json!([{"text": "b"}]));
+    wait::until("the queue reports the quota", || queue.call("GET", "", &NULL).text().contains("skipped records"));
+
+    set_quota(json!({}));
+    queue.until(&json!({"ready": 2}));
+}

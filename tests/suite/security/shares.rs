@@ -266,19 +266,6 @@ fn a_small_response_counts_over_http2() {
     holds(&node, "response_bytes", 1 << 10..64 << 10);
 }
 
-/// The queues were small when they were created.
-#[test]
-#[ignore = "make test-long"]
-fn a_topic_cannot_grow_beyond_the_room_of_its_queues() {
-    let (_node, [greedy, _]) = two_users(&[]);
-    for number in 0..1_100 {
-        let settings = json!({"topics": ["t"], "dead_letter_topic": ""});
-        greedy.must("PUT", &format!("/v1/queues/q{number}"), &settings).unwrap();
-    }
-    let refusal = greedy.call("PATCH", "/v1/topics/t", &json!({"partitions": 1_700})).unwrap();
-    assert!(refusal.text().contains("the queues that read this topic"), "{}", refusal.status);
-}
-
 /// Together the bodies are three times the memory. Three more clients only announce theirs, and come first.
 #[test]
 fn large_bodies_that_exceed_the_memory_all_complete() {
@@ -299,4 +286,75 @@ fn large_bodies_that_exceed_the_memory_all_complete() {
     let produce = || read_answer(&mut send(&request), false).unwrap().status;
     let statuses = std::thread::scope(|scope| [(); 16].map(|()| scope.spawn(produce)).map(|it| it.join().unwrap()));
     assert_eq!(statuses, [200; 16]);
+}
+
+/// The first halves of the bodies alone are more than the memory.
+#[test]
+fn large_bodies_of_unknown_length_all_complete() {
+    let (_node, [greedy, _]) =
+        two_users(&["--set", "limit.in.flight.bytes=4000000", "--set", "limit.body.bytes=1000000"]);
+    let record = json!({"value": "x".repeat(800_000)});
+    for (media_type, body) in [("application/json", json!({"records": [record]})), ("application/x-ndjson", record)] {
+        let chunked = format!("{:x}\r\n{body}\r\n0\r\n\r\n", body.to_string().len());
+        let request = Request::new("POST", "/v1/topics/t/records")
+            .header("authorization", format!("Bearer {}", greedy.token))
+            .header("content-type", media_type)
+            .header("transfer-encoding", "chunked");
+        let request = request.body(chunked).length("").bytes(greedy.address);
+        let produce = || {
+            let mut connection = connect(greedy.address).ok()?;
+            for part in request.chunks(80_000) {
+                connection.write_all(part).ok()?;
+                std::thread::sleep(std::time::Duration::from_millis(20)); // The pace of a slow network.
+            }
+            Some(read_answer(&mut connection, false).ok()?.status)
+        };
+        let statuses = std::thread::scope(|scope| [(); 12].map(|()| scope.spawn(produce)).map(|it| it.join().unwrap()));
+        assert_eq!(statuses, [Some(200); 12], "{media_type}");
+    }
+}
+
+/// The responses are larger than the buffers of a socket. After the deletion, only they keep the file open.
+#[test]
+fn unread_batches_count_their_active_segment_once() {
+    let (node, [greedy, _]) = two_users(&[]);
+    assert!((0..16).all(|_| write(&greedy, "t", &"x".repeat(900_000)) == 200));
+    let fetch = Request::get("/v1/topics/t/partitions/0/batches?offset=0&max_bytes=16000000");
+    let fetch = fetch.header("authorization", format!("Bearer {}", greedy.token)).bytes(greedy.address);
+    let readers = [(); 3].map(|()| {
+        let mut reader = connect(greedy.address).unwrap();
+        reader.write_all(&fetch).unwrap();
+        reader.read_exact(&mut [0; 12]).unwrap();
+        reader
+    });
+
+    node.admin.must("DELETE", "/v1/topics/t", &NULL).unwrap();
+    holds(&node, "response_files", 1..=1);
+    drop(readers);
+    holds(&node, "response_files", 0..=0);
+}
+
+/// The unread bytes of eight waiting bodies would be more than the connection's flow-control window.
+#[test]
+fn waiting_bodies_leave_the_window_of_their_connection_open() {
+    let (node, [greedy, _]) =
+        two_users(&["--set", "limit.in.flight.bytes=8000000", "--set", "limit.body.bytes=4000000"]);
+    let stalled = Request::new("POST", "/v1/topics/t/raw").header("authorization", format!("Bearer {}", greedy.token));
+    let mut holder = connect(greedy.address).unwrap();
+    holder.write_all(&stalled.body(vec![0; 3_900_000]).length("4000000").bytes(greedy.address)).unwrap();
+    holds(&node, "upload_reserve_bytes", 3_000_000..);
+
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+    let client = tidegate_tests::http::library().no_proxy().http2_prior_knowledge().build().unwrap();
+    let post = |bytes: usize| {
+        let request = client.post(format!("http://{}/v1/topics/t/raw", greedy.address)).bearer_auth(&greedy.token);
+        runtime.spawn(async move { request.body(vec![0; bytes]).send().await.map(|it| it.status().as_u16()).ok() })
+    };
+    assert_eq!(runtime.block_on(post(1)).unwrap(), Some(200));
+    let large = [(); 8].map(|()| post(3_000_000));
+    let waiting = || large.iter().filter(|request| !request.is_finished()).count();
+    tidegate_tests::wait::until("the surplus is refused", || waiting() <= 3);
+
+    assert_eq!(runtime.block_on(post(900_000)).unwrap(), Some(200));
+    assert_eq!(waiting(), 3);
 }

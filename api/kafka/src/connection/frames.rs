@@ -1,7 +1,4 @@
-//! Reads frames. Their bytes count when they arrive, so a client cannot take memory by announcing a length.
-//!
-//! Frames that have arrived in part can fill that limit, and then none of them could be completed. So a frame that does
-//! not fit waits for all its missing bytes in a second limit, the reserve. Meanwhile its socket is not read.
+//! Reads frames, and counts them as [`Incoming`] describes. While a frame waits for memory, its socket is not read.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -9,8 +6,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use futures_util::future::BoxFuture;
-use tidegate_cluster::{Error, Gateway, LimitKind, Permit, Permits};
+use tidegate_cluster::{Gateway, Incoming, LimitKind, Permits};
 use tidegate_listener::stream::Stream;
 use tokio::io::AsyncReadExt as _;
 use tokio::time::{Instant, timeout_at};
@@ -35,20 +31,10 @@ const READ_BYTES_MAX: usize = 1 << 20;
 /// Its pages take no memory before they are written.
 const BUFFER_FACTOR: usize = 256;
 const FIRST_BUFFER_BYTES: usize = 2 << 20;
-/// The bounds between small, medium and large frames, which take turns at the reserve. Otherwise each client that
-/// announces a large frame and stalls would delay all smaller ones.
-const SIZE_CLASSES: [usize; 2] = [2 << 20, 16 << 20];
-
-/// How fast a client has to send a frame.
-struct Pace {
-    bytes_per_second: u32,
-    /// How far it may fall behind that rate.
-    patience: Duration,
-}
-
-const USUAL_PACE: Pace = Pace { bytes_per_second: 64 << 10, patience: Duration::from_secs(60) };
-/// Other frames wait for the reserve, so a client that has a part of it must use it.
-const RESERVE_PACE: Pace = Pace { bytes_per_second: 1 << 20, patience: Duration::from_secs(5) };
+/// The lowest rate at which a client may send a frame.
+const BYTES_PER_SECOND_MIN: u32 = 64 << 10;
+/// How far it may fall behind that rate.
+const LAG_MAX: Duration = Duration::from_secs(60);
 
 pub(super) struct Frame {
     pub(super) bytes: Bytes,
@@ -61,20 +47,12 @@ pub(super) struct Frame {
 struct Partial {
     length: usize,
     bytes: Vec<u8>,
-    stage: Stage,
-    memory: Permits,
-    /// When the client has fallen too far behind its pace.
+    /// A small frame has none.
+    memory: Option<Incoming>,
+    /// When the last attempt to read found no memory.
+    blocked_since: Option<Instant>,
+    /// When the client has fallen too far behind the lowest rate.
     deadline: Instant,
-}
-
-enum Stage {
-    Uncounted,
-    /// The permit counts the bytes that have arrived.
-    Counted(Permit),
-    NeedsReserve,
-    /// The wait is stored here, so that it keeps its place in the queue while the connection sends a response.
-    WaitsForReserve(BoxFuture<'static, Result<Permits, Error>>),
-    Reserved,
 }
 
 pub(super) struct Frames<'c> {
@@ -96,7 +74,7 @@ impl<'c> Frames<'c> {
             }
 
             match &mut self.partial {
-                Some(partial) => partial.fill(&mut self.inbox, stream, caller).await?,
+                Some(partial) => partial.fill(&mut self.inbox, stream).await?,
                 None if self.inbox.len() < LENGTH_BYTES => self.read_ahead(stream).await?,
                 None => self.partial = Some(self.begin(caller)?),
             }
@@ -124,12 +102,11 @@ impl<'c> Frames<'c> {
         let reserve = |caller: &Gateway| caller.limit(LimitKind::KafkaReserve).whole().size();
         let limit = caller.map_or(ANONYMOUS_BYTES_MAX, |caller| FRAME_BYTES_MAX.min(reserve(caller)));
         if length <= limit {
-            let stage = match caller.filter(|_| length > INBOX_BYTES) {
-                Some(caller) => Stage::Counted(caller.limit(LimitKind::KafkaFrames).empty_permit()),
-                None => Stage::Uncounted,
-            };
-            let deadline = Instant::now() + USUAL_PACE.patience;
-            return Ok(Partial { length, bytes: Vec::new(), stage, memory: Permits::default(), deadline });
+            let memory = caller.filter(|_| length > INBOX_BYTES).map(|caller| {
+                Incoming::new(length, caller.limit(LimitKind::KafkaFrames), caller.limit(LimitKind::KafkaReserve))
+            });
+            let deadline = Instant::now() + LAG_MAX;
+            return Ok(Partial { length, bytes: Vec::new(), memory, blocked_since: None, deadline });
         }
 
         Err(Closed::Because(match first.to_be_bytes() {
@@ -147,33 +124,21 @@ fn too_slow() -> Closed {
 }
 
 impl Partial {
-    /// Takes the next step: it reads some bytes, or waits for the reserve.
-    async fn fill(
-        &mut self,
-        inbox: &mut BytesMut,
-        stream: &mut Stream,
-        caller: Option<&Gateway>,
-    ) -> Result<(), Closed> {
+    /// Takes the next step: it reads some bytes, or waits for memory.
+    async fn fill(&mut self, inbox: &mut BytesMut, stream: &mut Stream) -> Result<(), Closed> {
         let missing = self.length - self.bytes.len();
-        if let (Stage::NeedsReserve, Some(caller)) = (&self.stage, caller) {
-            // A length alone gets no part of the reserve.
-            if self.bytes.len() + inbox.len() < INBOX_BYTES {
+        if let (Some(blocked_since), Some(memory)) = (self.blocked_since, &mut self.memory) {
+            // A client gets a reservation only after it has shown that it is sending.
+            if inbox.len() < INBOX_BYTES.min(missing) {
                 inbox.reserve(INBOX_BYTES - inbox.len());
                 let read = timeout_at(self.deadline, stream.read_buf(inbox)).await.map_err(|_| too_slow())??;
-                return if read == 0 { Err(Closed::Quietly) } else { Ok(()) };
+                self.blocked_since = Some(Instant::now());
+                return self.extend_deadline(read);
             }
 
-            let class = SIZE_CLASSES.partition_point(|bound| *bound < missing);
-            let reserve = caller.limit(LimitKind::KafkaReserve).share_of_class(class);
-            let mut memory = std::mem::take(&mut self.memory);
-            self.stage = Stage::WaitsForReserve(Box::pin(async move {
-                memory.wait(&reserve, missing, Instant::now() + MEMORY_TIMEOUT).await.map(|()| memory)
-            }));
-        }
-        if let Stage::WaitsForReserve(wait) = &mut self.stage {
-            self.memory = wait.await?;
-            self.stage = Stage::Reserved;
-            self.deadline = Instant::now() + RESERVE_PACE.patience;
+            memory.reserve(MEMORY_TIMEOUT).await?;
+            self.deadline += blocked_since.elapsed();
+            self.blocked_since = None;
         }
 
         if self.bytes.len() == self.bytes.capacity() {
@@ -183,58 +148,56 @@ impl Partial {
         }
 
         let room = missing.min(self.bytes.capacity() - self.bytes.len());
-        if !inbox.is_empty() {
-            let step = room.min(inbox.len());
-            if self.count(step) {
-                self.bytes.put(inbox.take(step));
-            }
-            return Ok(());
+        if inbox.is_empty() {
+            return self.read(stream, room.min(READ_BYTES_MAX)).await;
         }
-        self.read(stream, room.min(READ_BYTES_MAX)).await
+        let step = room.min(inbox.len());
+        self.append(step, |bytes| bytes.put(inbox.take(step)));
+        Ok(())
     }
 
     /// Reads up to `most` bytes. They count only during an attempt to read, and afterwards as far as they have arrived.
     async fn read(&mut self, stream: &mut Stream, most: usize) -> Result<(), Closed> {
-        let deadline = self.deadline;
+        let expiry = self.memory.as_ref().and_then(Incoming::expires_at);
+        let deadline = expiry.unwrap_or(self.deadline);
         let attempts = poll_fn(|context| {
-            if !self.count(most) {
-                return Poll::Ready(None);
-            }
-            let polled = pin!(stream.read_buf(&mut (&mut self.bytes).limit(most))).poll(context);
-            if let Stage::Counted(permit) = &mut self.stage {
-                permit.shrink_to(self.bytes.len());
-            }
-            polled.map(Some)
+            let mut polled = Poll::Ready(None);
+            self.append(most, |bytes| polled = pin!(stream.read_buf(&mut bytes.limit(most))).poll(context).map(Some));
+            polled
         });
-        let read = timeout_at(deadline, attempts).await.map_err(|_| too_slow())?;
-        let Some(read) = read.transpose()? else { return Ok(()) };
+        match timeout_at(deadline, attempts).await {
+            Ok(Some(read)) => self.extend_deadline(read?)?,
+            Ok(None) => {}
+            Err(_) => self.memory.as_mut().filter(|_| expiry.is_some()).ok_or_else(too_slow)?.pause(),
+        }
+        Ok(())
+    }
+
+    /// Lets `read` append up to `most` bytes, if there is memory for them.
+    fn append(&mut self, most: usize, read: impl FnOnce(&mut Vec<u8>)) {
+        let Some(memory) = &mut self.memory else { return read(&mut self.bytes) };
+        let before = self.bytes.len();
+        let fits = memory.try_read(most, || {
+            read(&mut self.bytes);
+            self.bytes.len() - before
+        });
+        self.blocked_since = (!fits).then(Instant::now);
+    }
+
+    fn extend_deadline(&mut self, read: usize) -> Result<(), Closed> {
         if read == 0 {
             return Err(Closed::Quietly);
         }
 
         // The node itself may have been late, so the time that is earned counts from now.
-        let pace = if matches!(self.stage, Stage::Reserved) { RESERVE_PACE } else { USUAL_PACE };
-        let earned = Duration::from_secs(read as u64) / pace.bytes_per_second;
+        let earned = Duration::from_secs(read as u64) / BYTES_PER_SECOND_MIN;
         let now = Instant::now();
-        self.deadline = (deadline.max(now) + earned).min(now + pace.patience);
+        self.deadline = (self.deadline.max(now) + earned).min(now + LAG_MAX);
         Ok(())
     }
 
-    /// Counts `more` bytes. Returns false if the frame has to wait for the reserve.
-    fn count(&mut self, more: usize) -> bool {
-        let Stage::Counted(permit) = &mut self.stage else { return true };
-        let fits = permit.grow(more).is_ok();
-        if !fits && let Stage::Counted(permit) = std::mem::replace(&mut self.stage, Stage::NeedsReserve) {
-            self.memory.push(permit);
-        }
-        fits
-    }
-
-    fn into_frame(mut self) -> Frame {
-        let uncounted = if matches!(self.stage, Stage::Uncounted) { self.length } else { 0 };
-        if let Stage::Counted(permit) = self.stage {
-            self.memory.push(permit);
-        }
-        Frame { bytes: self.bytes.into(), memory: self.memory, uncounted }
+    fn into_frame(self) -> Frame {
+        let uncounted = if self.memory.is_none() { self.length } else { 0 };
+        Frame { bytes: self.bytes.into(), memory: self.memory.map(Incoming::finish).unwrap_or_default(), uncounted }
     }
 }

@@ -6,10 +6,10 @@ use std::pin::pin;
 use std::time::Duration;
 
 use bytes::BufMut as _;
+use tidegate_cluster::stored::start_read;
 use tidegate_cluster::{FileRange, Limit, Permit};
 use tidegate_listener::sendfile::FileSender;
 use tidegate_listener::stream::Stream;
-use tidegate_model::tasks::run_read;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -118,7 +118,7 @@ impl Sender {
             self.gathered.clear();
         }
         if !range.read_cached(&mut self.gathered)? {
-            let read = run_read(move || range.read()).await;
+            let read = start_read(range.owner, move || range.read()).await;
             self.gathered.extend_from_slice(&read.map_err(io::Error::from)??);
         }
         Ok(())

@@ -194,7 +194,7 @@ async fn read(
     };
     if first == Some(b'[') {
         let (text, permit) = lines.rest().await?;
-        return Ok(Arrival::Whole(BodyLayout::Json, text.slice_ref(without_bom(&text)), permit.into()));
+        return Ok(Arrival::Whole(BodyLayout::Json, text.slice_ref(without_bom(&text)), permit));
     }
     Ok(Arrival::Lines(layout(first.is_some()), Box::new(lines)))
 }

@@ -35,13 +35,16 @@ use crate::connection::{IdleAllowed, RequestConnection};
 use crate::error::ApiError;
 use crate::produce::problem::produce_problem;
 use crate::produce::submit::AckOptions;
-use crate::request::{BodyLines, Cut, Lines, ROOM_WAIT_MAX, ROOM_WAIT_STEP, is_utf16, without_bom};
+use crate::request::{BodyLines, Cut, Lines, is_utf16, without_bom};
 use crate::state::ApiState;
 
 /// Lines of a piece. After a failure, it is unknown of at most one piece whether it was written.
 const PIECE_LINES: usize = 1_000;
 /// Bytes of a piece, and of the lines that are read while it is written.
 const PIECE_BYTES: usize = 1 << 20;
+/// How long a piece is retried while its partitions have no room.
+const ROOM_WAIT_MAX: Duration = Duration::from_secs(5);
+const ROOM_WAIT_STEP: Duration = Duration::from_millis(20);
 /// How long a request with a key may last.
 const DURATION_MAX: Duration = Duration::from_secs(600);
 

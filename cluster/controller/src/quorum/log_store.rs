@@ -216,3 +216,21 @@ fn decode_log_id(stored: Option<Vec<u8>>) -> Result<Option<LogId<u64>>, CodecErr
     };
     Ok(Some(codec::decode::<LogIdRecord>("a log id", &stored)?.into()))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_store_needs_no_thread_of_the_node() {
+        let directory = tempfile::tempdir().unwrap();
+        let node = tidegate_types::NodeId::new(1);
+        let kv = Arc::new(KvStore::open(&directory.path().join("metadata"), node, uuid::Uuid::nil()).unwrap());
+        let runtime = Builder::new_current_thread().max_blocking_threads(1).build().unwrap();
+        let (sender, receiver) = std::sync::mpsc::channel();
+        let busy = runtime.spawn_blocking(move || receiver.recv_timeout(std::time::Duration::from_secs(60)));
+
+        runtime.block_on(blocking(&kv, move |_| Ok::<_, Failure>(sender.send(())))).unwrap().unwrap();
+        runtime.block_on(busy).unwrap().unwrap();
+    }
+}

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use super::*;
 use crate::faults::FaultKind;
 
-/// A quorum that stops when the node is about to go online.
+/// A quorum that stops when the node is about to go online, and never answers a claim of producer ids.
 #[derive(Debug)]
 struct NeverOnline(Arc<dyn MetadataQuorum>);
 
@@ -18,6 +18,7 @@ impl MetadataQuorum for NeverOnline {
     fn propose(&self, command: Command) -> BoxFuture<'_, Result<CommandResult, QuorumError>> {
         match command {
             Command::UnfenceNode { .. } => Box::pin(async { Err(QuorumError::Stopped("planned".to_owned())) }),
+            Command::ClaimProducerIds { .. } => Box::pin(std::future::pending()),
             command => self.0.propose(command),
         }
     }
@@ -86,4 +87,14 @@ async fn a_loss_that_is_found_later_keeps_the_log_closed() {
     node.broker.partitions().reopen_failed().await;
     assert_eq!(faults(&node), [FaultKind::PartitionOffline]);
     assert_eq!(faults(&node.crash(Crash::Kill).await), [FaultKind::NoLeader]);
+}
+
+#[tokio::test]
+async fn a_request_for_a_producer_id_does_not_wait_for_ever_behind_another_one() {
+    let node = Node::start(Faulty::new()).await;
+    let quorum = Node::parts(&node.clock, &Faulty::new(), &node.metadata).quorum;
+    let ids = crate::idempotence::ProducerIds::new(Arc::new(NeverOnline(quorum)));
+    let first_result = futures_util::future::select_all([Box::pin(ids.assign()), Box::pin(ids.assign())]);
+    let (result, ..) = tokio::time::timeout(LONG, first_result).await.unwrap();
+    assert!(matches!(result, Err(Error::NoController)), "{result:?}");
 }

@@ -12,6 +12,8 @@ use tidegate_model::error::Error;
 use tidegate_model::metadata::image::{ClusterSecret, Topic};
 use tidegate_model::metadata::queue::{Order, QueueDefinition, Start};
 use tidegate_model::queues::{DeadReason, Priority, Scan, ScannedRecord, SourceIndex};
+use tidegate_model::security::Direction;
+use tidegate_model::security::quota::QuotaWait;
 use tidegate_types::record::schedule::Schedule;
 use tidegate_types::{LeaderEpoch, Offset, Record, Timestamp};
 use tokio::time::{Instant, timeout};
@@ -38,6 +40,11 @@ const READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// The producer's node has checked a delay by its own clock, which may be ahead by this.
 const CLOCK_SKEW_MS: i64 = 60_000;
 const NO_MEMORY: &str = "the queues of the node, or of its owner, take all their memory";
+const NO_QUOTA: &str = "its user has used up the quota bytes_out_per_second, in which skipped records count";
+/// A round skips what the quota allows in a second. If that exceeds the quota, the next round follows after this time.
+const QUOTA_PAUSE: Duration = Duration::from_secs(4);
+/// A longer wait for the quota is reported.
+const LONG_QUOTA_WAIT: Duration = Duration::from_secs(10);
 
 struct Scanner<'s> {
     node: &'s Gateway,
@@ -62,6 +69,11 @@ struct Scanner<'s> {
     held: Option<Permit>,
     /// Whether the state may grow.
     has_room: bool,
+    quota: QuotaWait,
+    /// Until then, the scans leave the quota to the requests of their user.
+    resumes_at: Instant,
+    /// Whether the last round left records unread because of the quota.
+    is_throttled: bool,
 }
 
 struct OpenLog {
@@ -116,13 +128,17 @@ impl Gateway {
             generation: None,
             held: None,
             has_room: true,
+            quota: QuotaWait::default(),
+            resumes_at: Instant::now(),
+            is_throttled: false,
         };
         let mut plan = None;
         loop {
             plan = Box::pin(scanner.round(plan)).await;
             let failure = scanner.failed.values().next().map(|(detail, _)| detail.clone());
             let is_short = plan.as_ref().is_some_and(|plan| !scanner.count_memory(plan));
-            let detail = is_short.then(|| NO_MEMORY.to_owned());
+            let waits_long = scanner.is_throttled && scanner.owner.charge(Direction::Out, 0) > LONG_QUOTA_WAIT;
+            let detail = is_short.then_some(NO_MEMORY).or(waits_long.then_some(NO_QUOTA)).map(str::to_owned);
             report.set(self, queue, failure.or(detail)).await;
         }
     }
@@ -156,7 +172,7 @@ impl Scanner<'_> {
             return next;
         }
 
-        let wait = if self.is_troubled(&plan) { ERROR_PAUSE } else { WORK_WAIT };
+        let wait = if self.is_troubled(&plan) || self.is_throttled { ERROR_PAUSE } else { WORK_WAIT };
         let call = QueueCall::Scan { generation: Some(plan.generation), findings, paused: paused(&plan), wait };
         tokio::select! {
             reply = self.node.ask_own(self.queue, call) => match reply {
@@ -277,6 +293,14 @@ impl Scanner<'_> {
 
         self.unchecked.extend(unread.iter().map(|(planned, _)| planned.index));
 
+        let needs_quota = self.filter.is_some() && !unread.is_empty();
+        self.is_throttled = needs_quota
+            && (Instant::now() < self.resumes_at
+                || !self.quota.allows(self.owner.charge(Direction::Out, 0), Instant::now()));
+        if self.is_throttled {
+            return findings;
+        }
+
         let first = unread.partition_point(|(planned, _)| planned.index < self.turn);
         unread.rotate_left(first);
         self.turn = unread.get(ROUND_SOURCES).map_or(self.turn, |(planned, _)| planned.index);
@@ -337,17 +361,29 @@ impl Scanner<'_> {
         Ok(Some(Read { topic, planned: planned.clone(), offsets, epoch, chunk, _memory: memory }))
     }
 
-    async fn judge(&self, reads: Vec<Read>) -> Result<Vec<Scan>, Error> {
+    async fn judge(&mut self, reads: Vec<Read>) -> Result<Vec<Scan>, Error> {
+        let bytes_per_second = self.owner.bytes_within(Direction::Out, Duration::from_secs(1));
         let judge = Judge {
             secret: self.node.secret()?,
             is_ordered_by_key: self.queue.settings.rules.order == Order::Key,
             filter: self.filter.clone(),
             now: self.node.now(),
+            skipped_bytes_max: bytes_per_second,
             records_max: ROUND_RECORDS / reads.len().max(1),
             filter_time: FILTER_TIME / u32::try_from(reads.len().max(1)).unwrap_or(u32::MAX),
         };
         let work = if judge.filter.is_some() && !reads.is_empty() { Work::Unpacking } else { Work::Bytes(0) };
-        self.owner.compute(work, move || reads.iter().map(|read| judge.scan(read)).collect()).await
+        let scan_all = move || {
+            let mut skipped_bytes = 0;
+            (reads.iter().map(|read| judge.scan(read, &mut skipped_bytes)).collect(), skipped_bytes)
+        };
+        let (scans, skipped_bytes) = self.owner.compute(work, scan_all).await?;
+
+        // The other records count when they are delivered.
+        if skipped_bytes > 0 && !self.owner.charge(Direction::Out, skipped_bytes as u64).is_zero() {
+            self.resumes_at = Instant::now() + QUOTA_PAUSE;
+        }
+        Ok(scans)
     }
 }
 
@@ -362,24 +398,29 @@ struct Judge {
     is_ordered_by_key: bool,
     filter: Option<Arc<Expression>>,
     now: Timestamp,
+    /// For all sources together.
+    skipped_bytes_max: usize,
     /// The limits for one source.
     records_max: usize,
     filter_time: Duration,
 }
 
 impl Judge {
-    fn scan(&self, read: &Read) -> Scan {
+    fn scan(&self, read: &Read, skipped_bytes: &mut usize) -> Scan {
         let mut scan =
             Scan { source: read.planned.index, offsets: read.offsets.clone(), epoch: read.epoch, records: Vec::new() };
         let begun = Instant::now();
         let records = read.chunk.records_from(read.offsets.start).take_while(|it| it.offset < read.offsets.end);
         for (count, record) in records.enumerate() {
             let is_late = count > 0 && self.filter.is_some() && begun.elapsed() > self.filter_time;
-            if count == self.records_max || is_late {
+            if count == self.records_max || is_late || (count > 0 && *skipped_bytes >= self.skipped_bytes_max) {
                 scan.offsets.end = record.offset;
                 break;
             }
-            scan.records.extend(self.record(read, &record));
+            match self.record(read, &record) {
+                Some(scanned) => scan.records.push(scanned),
+                None => *skipped_bytes += record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len),
+            }
         }
         scan
     }

@@ -5,7 +5,7 @@ use tidegate_storage::Isolation;
 use tidegate_types::{LeaderEpoch, Offset, SequencedBatch};
 
 use super::leader::{LeaderError, LedPartition};
-use crate::stored::{FileRanges, ReadRange, find_records};
+use crate::stored::{FileRanges, ReadOwner, ReadRange, find_records};
 
 /// What a reader wants of one partition.
 #[derive(Debug, Clone, Copy)]
@@ -67,6 +67,7 @@ impl LedPartition {
         from: Offset,
         max_bytes: Option<usize>,
         isolation: Isolation,
+        owner: ReadOwner,
     ) -> Result<PartitionRead, LeaderError> {
         let log_start = self.replica.reader().log_start();
         let end = self.end(isolation);
@@ -85,7 +86,7 @@ impl LedPartition {
 
         let mut range = ReadRange { from, to: end, max_bytes, isolation };
         while range.from < end {
-            let (files, next) = self.find_records(range).await?;
+            let (files, next) = self.find_records(range, owner).await?;
             if files.bytes() > 0 {
                 let content = ReadContent::Batches(files);
                 return Ok(PartitionRead { ends, content, offset_count: next.since(range.from), is_cut: next < end });
@@ -104,8 +105,8 @@ impl LedPartition {
         Ok(PartitionRead { content: batch.map_or(ReadContent::Nothing, ReadContent::End), is_cut: false, ..nothing })
     }
 
-    async fn find_records(&self, range: ReadRange) -> Result<(FileRanges, Offset), LeaderError> {
-        let found = find_records(self.replica.reader(), range).await;
+    async fn find_records(&self, range: ReadRange, owner: ReadOwner) -> Result<(FileRanges, Offset), LeaderError> {
+        let found = find_records(self.replica.reader(), range, owner).await;
         self.check_unchanged()?;
         if let Some(error) = found.as_ref().err().filter(|_| !self.offsets.is_sole_replica()) {
             self.replica.note_damage(error);

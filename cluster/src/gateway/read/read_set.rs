@@ -25,6 +25,7 @@ use crate::forward::Log;
 use crate::gateway::Gateway;
 use crate::limits::{LimitKind, Permit};
 use crate::partition::Counts;
+use crate::stored::ReadOwner;
 use crate::subscription::{FetchLimits, LogChanges};
 
 /// The memory of a partition with its watcher and its answer, or of a topic without its name.
@@ -397,7 +398,8 @@ impl Round<'_> {
 
         let room = self.max_bytes.saturating_sub(self.bytes);
         let max_bytes = position.max_bytes.min(usize::try_from(room).unwrap_or(usize::MAX));
-        let mut read = led.read(from, (had_room || !self.is_full).then_some(max_bytes), self.isolation).await?;
+        let owner = ReadOwner::Caller(self.gateway.limit(LimitKind::ResponseFiles).owner_key());
+        let mut read = led.read(from, (had_room || !self.is_full).then_some(max_bytes), self.isolation, owner).await?;
         let fits = read.bytes() <= room || self.bytes == 0;
         self.is_full |= !fits;
         if fits && self.count_files(&mut read) {

@@ -47,7 +47,7 @@ impl Gateway {
             return self.broker.leaders().call(&of, PartitionCall::Trim { of: of.clone(), before }, true).await;
         };
         let permit = tokio::select! {
-            permit = partition.trim_turn(self.limit(LimitKind::Trims), Instant::now() + TIMEOUT) => permit?,
+            permit = partition.trim_permits(self.limit(LimitKind::Trims), Instant::now() + TIMEOUT) => permit?,
             () = self.until_draining() => return Err(Error::Draining),
         };
         timeout(TIMEOUT, partition.trim_replicas(before, permit)).await.unwrap_or(Err(Error::WriteTimeout))

@@ -53,6 +53,8 @@ pub(super) struct Leader {
     first_sequences: FirstSequences,
     pending: PendingAcks,
     high_watermark: HighWatermark,
+    /// Whether a repair has shortened this leader's log, and the metadata has not ended its leadership since.
+    must_resign: bool,
     keys: SharedIdempotencyKeys,
 }
 
@@ -60,6 +62,7 @@ impl Leader {
     /// Begins with a log that is synced up to its end.
     pub(super) fn new(assignment: &Assignment, durability: Durability, log: &PartitionLog) -> Self {
         Self {
+            must_resign: false,
             queue: VecDeque::new(),
             held: ReorderBuffer::default(),
             first_sequences: FirstSequences::default(),
@@ -117,6 +120,18 @@ impl Leader {
     /// replicated: their outcome is unknown.
     pub(super) fn assign(&mut self, assignment: &Assignment) {
         let PartitionOffsets { role: before, log_end, .. } = self.offsets();
+        if self.must_resign && !before.is_later_than(assignment.role) {
+            match assignment.role {
+                // The controller has re-elected this replica, perhaps before it learned of the resignation.
+                RoleChange::Leading { epoch } if !assignment.followers.is_empty() => {
+                    let role = RoleChange::Following { leader: None, epoch };
+                    return self.high_watermark.begin(&Assignment { role, ..assignment.clone() });
+                }
+                RoleChange::Following { leader: None, .. } if assignment.is_trusted => {}
+                _ => self.must_resign = false,
+            }
+        }
+
         if assignment.role == before {
             return self.high_watermark.set_replicas(assignment);
         }
@@ -382,7 +397,10 @@ impl Leader {
     /// many records could be read before and are lost; with `durability=fsync` there are none.
     pub(super) fn log_repaired(&mut self, log: &PartitionLog) -> u64 {
         let before = self.high_watermark.get();
+        let role = self.offsets().role;
         self.high_watermark.reset(log.log_end());
+        self.must_resign |= self.offsets().role != role;
+
         let from = if self.offsets().role.refusal().is_some() { Offset::ZERO } else { log.log_end() };
         self.pending.fail(from, log.log_end(), &Error::WriteOutcomeUnknown);
         before.since(self.high_watermark.get())

@@ -418,3 +418,30 @@ fn conditions_count_records() {
     expect_last(&[If(0, &Numbered(0)), If(0, &Numbered(0))], Ok(0));
     expect_last(&[If(0, &Batch(0, 0)), If(0, &Batch(0, 0))], Ok(0));
 }
+
+/// The controller starts a new epoch with the same leader when it discards a damaged follower. It then ignores a
+/// resignation from the old epoch.
+#[test]
+fn a_leader_that_has_lost_records_resigns_in_a_later_epoch_too() {
+    let resigned = |epoch| RoleChange::Following { leader: None, epoch: LeaderEpoch::new(epoch) };
+    let leading =
+        |epoch| Assignment { followers: vec![NodeId::new(2)], ..Assignment::sole_leader(LeaderEpoch::new(epoch)) };
+    let mut fixture = Fixture::new(TopicConfig::default());
+    let _written = fixture.numbered(1, 0);
+    fixture.write();
+    let mut leader = fixture.leader;
+    leader.assign(&leading(3));
+    leader.log_repaired(&Fixture::new(TopicConfig::default()).log);
+
+    leader.assign(&leading(4));
+    assert_eq!(leader.offsets().role, resigned(4));
+
+    // The node is fenced, and elected again when it returns.
+    leader.assign(&Assignment { role: resigned(4), ..leading(4) });
+    leader.assign(&leading(5));
+    assert_eq!(leader.offsets().role, resigned(5));
+
+    leader.assign(&Assignment { role: resigned(5), is_trusted: false, ..leading(5) });
+    leader.assign(&leading(6));
+    assert_eq!(leader.offsets().role, leading(6).role);
+}

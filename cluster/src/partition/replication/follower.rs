@@ -438,8 +438,8 @@ impl Follower {
             let context = &partition.context;
             let trims =
                 if partition.is_out_of_sync() { context.limits.of(LimitKind::Trims) } else { &context.urgent_trims };
-            let turn = Box::pin(partition.trim_turn(trims, Instant::now() + TRIM_WAIT)).await?;
-            partition.trim(log_start.get(), turn).await?;
+            let permits = Box::pin(partition.trim_permits(trims, Instant::now() + TRIM_WAIT)).await?;
+            partition.trim(log_start.get(), permits).await?;
             self.tell(Message::Replica(progress)).await?;
         }
         Ok(())

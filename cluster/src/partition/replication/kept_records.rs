@@ -30,10 +30,13 @@ impl LastEpochs {
 impl Partition {
     /// The offset below which no leader can take records from this replica, whose last epoch is `last_epoch`.
     pub(super) fn kept_below(&self, last_epoch: Option<LeaderEpoch>) -> Offset {
+        if self.unclean_epoch() > last_epoch { Offset::ZERO } else { self.offsets().high_watermark }
+    }
+
+    /// The epoch of the last unclean election.
+    pub(super) fn unclean_epoch(&self) -> Option<LeaderEpoch> {
         let image = Arc::clone(&self.context.metadata.borrow().image);
-        let state = image.topic(self.id.topic.as_str()).and_then(|topic| topic.partition(self.id.partition));
-        let is_given_up = state.is_some_and(|state| state.evidence.unclean_epoch > last_epoch);
-        if is_given_up { Offset::ZERO } else { self.offsets().high_watermark }
+        image.topic(self.id.topic.as_str())?.partition(self.id.partition)?.evidence.unclean_epoch
     }
 
     pub(super) fn is_out_of_sync(&self) -> bool {

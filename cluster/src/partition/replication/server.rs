@@ -60,14 +60,18 @@ impl Partition {
 
     async fn epoch_end(&self, epoch: LeaderEpoch, asked: LeaderEpoch) -> Result<ReplicaResponse, Error> {
         let offsets = self.watch();
+        let unclean_epoch = self.unclean_epoch();
         let found = self.with_log(move |log| {
             // The role does not change while a job uses the log.
             if offsets.borrow().role != (RoleChange::Leading { epoch }) {
                 return Ok(None);
             }
-            // The log must know where this epoch begins, because the follower's last epoch ends there at the latest.
-            log.begin_epoch(epoch)?;
-            let Some((epoch, end)) = log.epoch_end(asked) else { return Ok(None) };
+            // An epoch is usually saved with its first record, so that a failover needs no sync for an idle partition.
+            // `kept_below` has to know that an unclean election is past, and a later epoch in the list is damage.
+            if !(unclean_epoch..=Some(epoch)).contains(&log.last_epoch()) {
+                log.begin_epoch(epoch)?;
+            }
+            let Some((epoch, end)) = log.epoch_end_as_leader(epoch, asked) else { return Ok(None) };
             log.verify_epochs_at(end)?;
             Ok::<_, Error>(Some(ReplicaResponse::EpochEnd { epoch, end }))
         });

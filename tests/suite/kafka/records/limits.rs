@@ -204,9 +204,9 @@ fn limit_metric(node: &Process, metric: &str, limit: &str) -> f64 {
     http::metric(node.address(), &format!(r#"tidegate_limit_{metric}{{limit="{limit}"}}"#)).unwrap()
 }
 
-/// Each stalled frame keeps the reserve for 5 s, so a produce behind all of them would time out.
+/// Each stalled frame has announced most of the reserve. One of them is a produce, which continues later.
 #[test]
-fn large_frames_that_stall_do_not_delay_an_ordinary_one() {
+fn frames_that_stall_keep_only_the_bytes_that_have_arrived() {
     let (_data, node, mut client) =
         open_node(&["--set", "limit.in.flight.bytes=8000000", "--set", "limit.body.bytes=1200000"]);
     let stall = |length: u32, sent: usize| {
@@ -217,9 +217,21 @@ fn large_frames_that_stall_do_not_delay_an_ordinary_one() {
     let _filler = stall(3_900_001, 3_900_000);
     wait::until("the frames are full", || limit_metric(&node, "used", "kafka_frame_bytes") >= 3_900_000.0);
 
-    let _stalled = [(); 30].map(|()| stall(3_000_000, 9_000));
-    wait::until("the large frames wait", || limit_metric(&node, "waiters", "kafka_reserve_bytes") >= 20.0);
+    let mut encoder = Client::over(Cursor::new(Vec::new()));
+    encoder.send(12, &producing((0..3).map(|index| (index, large_batch())))).unwrap();
+    let (beginning, rest) = encoder.stream.get_ref().split_at(200_000);
+    let mut slow = Client::connect(node.kafka_address()).unwrap();
+    slow.stream.write_all(beginning).unwrap();
+    let stalled = [(); 30].map(|()| stall(2_200_000, 20_000));
+    wait::until("the reservations end", || {
+        (400_000.0..=800_000.0).contains(&limit_metric(&node, "used", "kafka_reserve_bytes"))
+    });
     assert_eq!(produce(&mut client, 0, medium_batch()), Ok(0));
+
+    drop(stalled);
+    slow.stream.write_all(rest).unwrap();
+    slow.sent += 1;
+    assert_eq!(produced(&slow.receive::<ProduceRequest>(12).unwrap()), [Ok(1), Ok(0), Ok(0)]);
 }
 
 /// The joins wait for a member that has not joined again, and together they exceed the memory for frames.

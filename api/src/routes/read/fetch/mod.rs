@@ -242,6 +242,7 @@ pub(crate) async fn fetch_batches(
         let bytes = fetched.batches.bytes();
         batches_response(gateway, &topic, (fetched, bytes), request.headers(), |headers, mut files| {
             files.count_files(gateway.limit(LimitKind::ResponseFiles))?;
+            files.count_active_file(gateway.limit(LimitKind::ResponseFiles))?;
             Ok(stored_batches::response(headers, files, gateway.response_memory())?)
         })?
     } else {

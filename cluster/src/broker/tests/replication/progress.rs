@@ -336,3 +336,18 @@ async fn batches_count_for_their_reader_on_any_node() {
     }
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_failover_of_an_idle_partition_saves_no_epoch() {
+    let cluster = Cluster::start(2, &[]).await;
+    cluster.write(A, "first").await.unwrap();
+    cluster.converged().await;
+    let before = cluster.partition(B, FIRST).reader().epochs();
+
+    let epoch = cluster.elect(B).await;
+    let mut follower = cluster.partition(A, FIRST).watch();
+    until("A follows", follower.wait_for(|now| now.role.epoch() == Some(epoch) && now.is_matched)).await.unwrap();
+    assert_eq!(cluster.partition(B, FIRST).reader().epochs(), before);
+    assert_eq!(cluster.write(B, "second").await, Ok(1));
+    cluster.stop().await;
+}

@@ -483,3 +483,18 @@ fn a_name_never_uses_a_leader_epoch_again() {
     let partitions = state.image().topics.values().flat_map(|topic| &topic.partitions);
     assert_eq!(Vec::from_iter(partitions.map(|partition| partition.leader_epoch.get())), [42, 42, 0]);
 }
+
+#[test]
+fn a_topic_cannot_grow_beyond_the_room_of_its_queues() {
+    let mut state = after(&[init(), register(1), create(1, "t", &[&[1]])]);
+    let example = one_of_each().into_iter().find(|(command, _)| matches!(command, Command::PutQueue(_)));
+    let Some((Command::PutQueue(mut queue), _)) = example else { panic!("no example of a queue") };
+    for number in 0..1_100 {
+        queue.name = tidegate_types::GroupId::new(&format!("q{number}")).unwrap();
+        state.insert_queue(*queue.clone());
+    }
+
+    let mut grow = |added| state.apply(9, &alter(1, 1, &vec![&[1][..]; added], &[], &[])).outcome;
+    assert_eq!(grow(1_700), CommandResult::Refused(CommandRejection::TooManyQueuePartitions));
+    assert_eq!(grow(1_000), CommandResult::Done { version: 9 });
+}

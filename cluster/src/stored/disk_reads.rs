@@ -1,0 +1,93 @@
+//! Divides the threads for disk reads among their users, so that nobody waits behind another user's backlog.
+
+use std::io;
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use tidegate_model::error::Error;
+use tidegate_model::tasks::{READ_THREADS_MAX, Running, run, run_read};
+use tokio::task::JoinError;
+use tokio::time::Instant;
+
+use crate::limits::{Limit, LimitKind, Permits};
+
+const THREAD_WAIT: Duration = Duration::from_secs(60);
+
+/// The limit belongs to the process, as the threads do.
+static THREADS: LazyLock<Limit> = LazyLock::new(|| Limit::new(LimitKind::DiskReads, READ_THREADS_MAX).with_metrics());
+
+/// In whose share of the threads a read counts.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum ReadOwner {
+    /// Followers, and the node's checks of its logs.
+    Node,
+    /// The searches for an offset in the partition with this key.
+    Search(usize),
+    /// The caller with this [`Limit::owner_key`].
+    Caller(usize),
+}
+
+impl ReadOwner {
+    /// A caller's key is an address, so it is neither 0 nor 1.
+    fn share(self) -> Limit {
+        match self {
+            Self::Node => THREADS.share_of_class(0),
+            Self::Search(partition) => THREADS.share_of_class(1).share_of_class(partition),
+            Self::Caller(key) => THREADS.share_of_class(key),
+        }
+    }
+
+    /// Runs `read` on a thread that may wait for the disk. The wait for the thread has its own task, because a caller
+    /// that is busy with a slow client would leave its permit unused.
+    pub(crate) async fn read<T: Send + 'static>(self, read: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
+        run(self.wait_and_read(read)).await.map_err(|error| cancelled(&error))?
+    }
+
+    async fn wait_and_read<T: Send + 'static>(self, read: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
+        let mut permits = Permits::default();
+        permits.wait(&self.share(), 1, Instant::now() + THREAD_WAIT).await?;
+        run_read(read).await.map_err(|error| cancelled(&error))
+    }
+}
+
+fn cancelled(error: &JoinError) -> Error {
+    Error::Internal(format!("a read was cancelled: {error}"))
+}
+
+/// Starts a read of file ranges with this [`owner`](tidegate_storage::FileRange::owner).
+pub fn start_read<T: Send + 'static>(
+    owner: usize,
+    read: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> Running<io::Result<T>> {
+    run(async move { ReadOwner::Caller(owner).wait_and_read(read).await.map_err(io::Error::other)? })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use futures_util::FutureExt as _;
+    use futures_util::future::join_all;
+    use tokio::sync::RwLock;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_backlog_of_reads_delays_no_other_user_and_no_follower() {
+        let disk = Arc::new(RwLock::new(()));
+        let hanging = disk.write().await;
+        let hang = |_| {
+            let disk = Arc::clone(&disk);
+            Box::pin(ReadOwner::Caller(8).read(move || drop(disk.blocking_read())))
+        };
+        let mut backlog = Vec::from_iter((0..2 * READ_THREADS_MAX).map(hang));
+        assert!(backlog.iter_mut().all(|read| read.now_or_never().is_none()));
+
+        for owner in [ReadOwner::Caller(16), ReadOwner::Node, ReadOwner::Search(8)] {
+            tokio::time::timeout(THREAD_WAIT / 2, owner.read(|| ())).await.unwrap().unwrap();
+        }
+
+        drop(hanging);
+        assert!(join_all(backlog).await.iter().all(Result::is_ok));
+    }
+}
