@@ -107,7 +107,7 @@ clients: setup-tools ## Make clients in TypeScript, Python, Go and Java from the
 	@for language in typescript python go java; do openapi/client.sh $$language $(URL) || [ $$? = 75 ] || exit 1; done
 
 docs: setup ## Write the guide's tables from the code
-	UPDATE=1 $(CARGO) test --locked --workspace --test suite --test embedded tables::
+	UPDATE=1 $(CARGO) test --locked --workspace --test suite --test embedded -- tables:: a_rule_for_scoped_tokens
 
 site: ## Build the guide and the other documents into a site with search, and check its links (target/site; REPOSITORY_URL=… links to the sources)
 	@.ci/setup mdbook

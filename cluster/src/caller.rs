@@ -139,7 +139,9 @@ impl State {
 impl Rights {
     fn new(identity: &Identity, host: Option<IpAddr>, accounts: &Accounts, context: Context<'_>) -> Option<Self> {
         let Context { super_users, meters, clock } = context;
-        if !accounts.has_origin(&identity.principal, identity.token, identity.password) {
+        if !accounts.has_origin(&identity.principal, identity.token, identity.password)
+            || !accounts.has_user(&identity.principal, identity.user_since)
+        {
             return None;
         }
         let subject = Subject::new(identity, host, accounts, super_users);

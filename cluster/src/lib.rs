@@ -26,6 +26,7 @@ pub mod rates;
 pub mod replica_manager;
 pub mod reports;
 pub mod standing;
+mod steady_clock;
 pub mod stored;
 pub mod subscription;
 
@@ -50,7 +51,7 @@ pub use gateway::{
 };
 pub use gateway::{
     ChangedQueue, DeadLetters, Job, Peeked, PeekedLetter, PeekedRecord, QueueChange, QueueDescription, QueueFigures,
-    QueueOverview, QueuePosition, QueueRecord, QueueStart, ReceiveRequest, Received, SeekTarget, Settle,
+    QueueOverview, QueuePosition, QueueRecord, QueueStart, ReceiveRequest, Received, Revoked, SeekTarget, Settle,
     ShareHeartbeat, StallReport, Timing, Unsent,
 };
 pub use idempotence::ProducerIdentity;
@@ -58,6 +59,7 @@ pub use limits::{Incoming, Limit, LimitKind, LimitStatus, Permit, Permits};
 pub use partition::RoleChange;
 pub use rates::{GroupPace, Rates, SAMPLE_INTERVAL, TopicReaders};
 pub use replica_manager::RoleChanges;
+pub use steady_clock::SteadyClock;
 pub use stored::FileRanges;
 pub use subscription::{
     FetchError, FetchLimits, Fetched, LatestOffsets, LogChanges, LogHandle, LogVersion, OffsetAnswer, OffsetQuery,
@@ -69,7 +71,9 @@ pub use tidegate_machines::groups::{
     GroupCursor, GroupDescription, GroupState, GroupSubscription, GroupSummary, JoinOutcome, KafkaGroup,
     KafkaGroupDescription, KafkaMember, KafkaOffset, MemberDescription, MemberProtocol, OffsetCommit,
 };
-pub use tidegate_machines::queues::calls::{PushAttempt, PushStatus, ShareMember, SharedTopic, Stall, StallCause};
+pub use tidegate_machines::queues::calls::{
+    ExportedPart, PartId, PushAttempt, PushStatus, ShareMember, SharedTopic, Stall, StallCause,
+};
 pub use tidegate_machines::transactions::{
     ClientConnection, NameDescription, NamedProducer, TransactionDescription, TransactionPartition, TransactionState,
 };

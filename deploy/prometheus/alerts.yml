@@ -198,6 +198,13 @@ groups:
           summary: "The certificate of {{ $labels.instance }} expires within two weeks"
           description: "Clients and other nodes will refuse it. Replace its files; the node needs no restart."
           runbook: docs/guide/alerts.md#tidegatecertificateexpires
+      - alert: TidegateClockWrong
+        expr: tidegate_clock_error_seconds > 30
+        labels: {severity: page}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} may be wrong"
+          description: "It has jumped, or differs from that of other nodes. Correct it within an hour."
+          runbook: docs/guide/alerts.md#tidegateclockwrong
       - alert: TidegateTransactionOpen
         expr: tidegate_transaction_oldest_seconds > 120
         for: 1m

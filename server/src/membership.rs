@@ -8,6 +8,7 @@ use std::time::Duration;
 use tidegate_api::listen;
 use tidegate_api::peer::{self, HttpTransport, PeerSecret};
 use tidegate_cluster::Broker;
+use tidegate_cluster::SteadyClock;
 use tidegate_cluster::broker::peer_service::PeerService;
 use tidegate_cluster::controller::ControllerHandle;
 use tidegate_cluster::peer::{NoPeers, Transport};
@@ -51,7 +52,7 @@ struct Peers {
 impl Membership {
     /// Opens the metadata store. A node with an empty one founds a cluster at once unless its configuration names other
     /// nodes.
-    pub(crate) async fn start(config: &Config, store: &Store) -> Result<Self, StartError> {
+    pub(crate) async fn start(config: &Config, store: &Store, clock: Arc<SteadyClock>) -> Result<Self, StartError> {
         let belongs_to = store.identity().cluster_id;
         if let Some((configured, actual)) =
             config.cluster_id.zip(belongs_to).filter(|(configured, actual)| configured != actual)
@@ -66,7 +67,7 @@ impl Membership {
             let quorum = start_quorum(config, store, None, Some(new_cluster), Arc::clone(&transport)).await?;
             return Ok(Self { quorum, transport, peers: None });
         };
-        Box::pin(Self::with_peers(config, peers, store, new_cluster)).await
+        Box::pin(Self::with_peers(config, peers, store, new_cluster, clock)).await
     }
 
     async fn with_peers(
@@ -74,6 +75,7 @@ impl Membership {
         peers: &PeerConfig,
         store: &Store,
         new_cluster: (ClusterId, ClusterSecret),
+        clock: Arc<SteadyClock>,
     ) -> Result<Self, StartError> {
         let refuse = |source| StartError::Listen { address: peers.listener.clone(), source };
         let listener = listen(&peers.listener.host, peers.listener.port).await.map_err(refuse)?;
@@ -96,7 +98,7 @@ impl Membership {
             has_secret: peers.secret.is_some(),
             joins_itself: peers.joins_itself,
         };
-        let controller = Controller::start(member, Arc::clone(&quorum), Arc::clone(&transport));
+        let controller = Controller::start(member, Arc::clone(&quorum), Arc::clone(&transport), clock);
         let service = PeerService::new(Arc::clone(&controller) as _);
         let (stop, stopped) = oneshot::channel();
         let listener = tokio::spawn(peer::serve(

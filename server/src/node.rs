@@ -15,7 +15,9 @@ use std::sync::Arc;
 
 use tidegate_api::{ApiConfig, ApiState, Issuers, listen, run_pushes};
 use tidegate_cluster::broker::BrokerParts;
-use tidegate_cluster::{Broker, BrokerConfig, CHECKPOINT_INTERVAL, Gateway, KafkaAddress, MENDING_BACKOFF, Principal};
+use tidegate_cluster::{
+    Broker, BrokerConfig, CHECKPOINT_INTERVAL, Gateway, KafkaAddress, MENDING_BACKOFF, Principal, SteadyClock,
+};
 use tidegate_model::security::TokenSecret;
 use tidegate_storage::Store;
 use tidegate_storage::files::directory_check::{check_place, is_open_to_others, make_metadata_directory};
@@ -49,7 +51,7 @@ pub struct Listening {
 #[derive(Debug)]
 struct Parts {
     config: Config,
-    clock: Arc<dyn Clock>,
+    clock: Arc<SteadyClock>,
     address: SocketAddr,
     kafka: Option<KafkaPort>,
 }
@@ -124,7 +126,8 @@ impl Node {
             };
             off_runtime(write).await.map_err(StartError::PidFile)?;
         }
-        let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
+        let steady = Arc::new(SteadyClock::new(Arc::new(SystemClock::new())));
+        let clock: Arc<dyn Clock> = Arc::clone(&steady) as _;
         let state = ApiState::new(ApiConfig {
             limits: config.limits.clone(),
             auth: config.access.auth.clone(),
@@ -155,7 +158,7 @@ impl Node {
             partitions = config.limits.partitions,
             "at most this number, because of the limit of open files (ulimit -Hn)"
         );
-        let parts = Parts { config: config.clone(), clock, address, kafka };
+        let parts = Parts { config: config.clone(), clock: steady, address, kafka };
         Ok(Listening { parts, store, state, serving: Serving { stop, connections, upkeep } })
     }
 
@@ -268,7 +271,7 @@ impl Parts {
         store: Store,
         state: &ApiState,
     ) -> Result<(Broker, Membership, Option<TokenSecret>), StartError> {
-        let membership = Membership::start(&self.config, &store).await?;
+        let membership = Membership::start(&self.config, &store, Arc::clone(&self.clock)).await?;
         match Box::pin(self.start_broker(store, &membership, state)).await {
             Ok((broker, first_key)) => Ok((broker, membership, first_key)),
             Err(error) => {
@@ -291,7 +294,7 @@ impl Parts {
             quorum: membership.quorum(),
             controller: membership.controller(),
             peers: membership.transport(),
-            clock: Arc::clone(&self.clock),
+            clock: Arc::clone(&self.clock) as _,
         });
         let broker = broker.await?;
         membership.serve_partitions(&broker).await;

@@ -227,6 +227,9 @@ error_codes! {
     /// Queues and consumer groups share their names, and one of the other kind has this name.
     NameInUse = "name-in-use", "Name in use", retryable: false, side_effects: None,
         advice: "Choose another name, or delete the queue or the group that has it.";
+    /// The queue's coordinator has lost the export or import that the part belongs to, as after a failover.
+    SnapshotInterrupted = "snapshot-interrupted", "Snapshot interrupted", retryable: false, side_effects: None,
+        advice: "Start again with part 0.";
     /// The receipt was changed, or comes from another queue, or from an earlier queue with this name.
     InvalidReceipt = "invalid-receipt", "Invalid receipt", retryable: false, side_effects: None,
         advice: "Send the receipt unchanged to the queue that has given it.";

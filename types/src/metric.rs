@@ -176,6 +176,7 @@ pub const DEFINITIONS: &[MetricDefinition] = &[
     counter("tidegate_forwarded_calls_total", &[], Unit::Count, "Calls to the leaders of partitions on other nodes, made for the clients of this node."),
     counter("tidegate_peer_refusals_total", &[], Unit::Count, "Connections to the peer listener that were refused: no node, a failed TLS handshake, a wrong secret, or no common message version."),
     // TLS.
+    gauge("tidegate_clock_error_seconds", &[], Unit::Seconds, "How far the system's clock is from that of most members, or from its own time before a recent jump."),
     gauge("tidegate_tls_certificate_expiry_seconds", &[LISTENER], Unit::UnixSeconds, "End of the certificate that the listener uses, in seconds since 1970-01-01 UTC; 0 without TLS."),
     counter("tidegate_tls_reload_failures_total", &[LISTENER], Unit::Count, "Changes of the listener's TLS files that could not be used; the previous files stay in use."),
     counter("tidegate_tls_handshake_failures_total", &[], Unit::Count, "Connections to the client listener whose TLS handshake failed, also those that sent plain HTTP."),

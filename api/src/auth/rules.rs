@@ -10,6 +10,7 @@ use axum::http::Method;
 use percent_encoding::percent_decode_str;
 use tidegate_cluster::{Error, Gateway};
 use tidegate_model::security::{AuditKind, Operation, RequestKind, Resource, ResourceType};
+use tidegate_types::acl::scoped::{Protocol, ScopeRule};
 use utoipa::openapi::OpenApi;
 
 use crate::operation_list::{Endpoint, endpoints};
@@ -81,9 +82,9 @@ const RULES: &[(Need, Option<AuditKind>, &str)] = &[
     ),
     (group(Operation::Read), None, "resetOffsets"),
     (group(Operation::Describe), None, "getQueue getQueuePositions"),
-    (group(Operation::Read), None, "receiveRecords receiveValue settleRecords settleRecord peekQueue"),
+    (group(Operation::Read), None, "receiveRecords receiveValue settleRecords settleRecord peekQueue exportQueue"),
     (group(Operation::Read), CHANGE, "ensureQueue seekQueue redriveDeadLetters discardDeadLetters"),
-    (group(Operation::AlterConfigs), CHANGE, "alterQueue deletePush rotatePushSecret testPush"),
+    (group(Operation::AlterConfigs), CHANGE, "alterQueue importQueue deletePush rotatePushSecret testPush"),
     (group(Operation::Delete), CHANGE, "deleteGroup deleteOffsets deleteQueue"),
     (
         cluster(Operation::Describe),
@@ -149,11 +150,12 @@ pub(crate) struct Rule {
     pub(crate) kind: RequestKind,
     /// The segment of the path that names the resource.
     segment: Option<usize>,
+    scoped: Option<ScopeRule>,
 }
 
 impl Rule {
     const fn plain(need: Need) -> Self {
-        Self { need, audit: None, kind: RequestKind::Ordinary, segment: None }
+        Self { need, audit: None, kind: RequestKind::Ordinary, segment: None, scoped: Some(ScopeRule::Open) }
     }
 
     /// Whether it needs a right on the cluster.
@@ -164,6 +166,10 @@ impl Rule {
     /// # Errors
     /// [`Error::Access`].
     pub(crate) fn check(self, caller: &Gateway, path: &str) -> Result<(), Error> {
+        // The check for an administrator refuses any scope, and its error says more.
+        if matches!(self.scoped, None | Some(ScopeRule::Refused)) && self.need != Need::Administrator {
+            caller.require_scope_rule(|| self.scoped)?;
+        }
         match (self.need, self.segment) {
             (Need::Administrator, _) => caller.authorize_administrator(),
             (Need::Right(operation, ResourceType::Cluster), _) => caller.authorize(operation, Resource::CLUSTER),
@@ -202,7 +208,10 @@ impl Rules {
             let segment = template
                 .split('/')
                 .position(|segment| matches!(segment, "{topic}" | "{group}" | "{queue}" | "{transactional_id}"));
-            rules.entry(template.to_owned()).or_default().push((method, Rule { need, audit, kind, segment }));
+            rules
+                .entry(template.to_owned())
+                .or_default()
+                .push((method, Rule { need, audit, kind, segment, scoped: ScopeRule::of(Protocol::Http, id) }));
         }
         Self(rules)
     }

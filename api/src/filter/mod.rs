@@ -10,8 +10,7 @@ use regex::bytes::{Regex, RegexBuilder};
 use tidegate_cluster::expression::{Expression, TooExpensive};
 use tidegate_cluster::{Gateway, Limit, LimitKind, Permit};
 use tidegate_types::record::schedule::Schedule;
-use tidegate_types::time::SystemClock;
-use tidegate_types::{Clock as _, PartitionIndex, Record};
+use tidegate_types::{Clock, PartitionIndex, Record};
 
 use crate::error::ApiError;
 
@@ -116,7 +115,7 @@ pub(crate) struct Filter {
     headers: Vec<(String, String)>,
     expression: Option<Expression>,
     /// The clock by which expired records are left out.
-    clock: Option<SystemClock>,
+    clock: Option<Arc<dyn Clock>>,
     permit: Permit,
 }
 
@@ -126,7 +125,7 @@ impl FilterFields {
     /// # Errors
     /// As [`FilterFields::compile_with`].
     pub(crate) fn compile(self, caller: &Gateway, place: char) -> Result<Option<Arc<Filter>>, ApiError> {
-        self.compile_with(caller.read_filter().as_deref(), caller.limit(LimitKind::Filters), place)
+        self.compile_with(caller.read_filter().as_deref(), caller.limit(LimitKind::Filters), caller.clock(), place)
     }
 
     /// The filter; `None` without conditions. `place` begins the pointers of errors: `?` for a query, `/` for JSON.
@@ -137,6 +136,7 @@ impl FilterFields {
         self,
         of_token: Option<&str>,
         memory: &Limit,
+        clock: &Arc<dyn Clock>,
         place: char,
     ) -> Result<Option<Arc<Filter>>, ApiError> {
         let Self { key, key_prefix, contains, header, filter, skip_expired } = self;
@@ -159,7 +159,7 @@ impl FilterFields {
         let text = contains.map(|text| text_finder(&text).ok_or_else(too_long)).transpose()?;
         let is_empty =
             key.is_none() && key_prefix.is_none() && text.is_none() && headers.is_empty() && expression.is_none();
-        let clock = (skip_expired == Some(true)).then(SystemClock::new);
+        let clock = (skip_expired == Some(true)).then(|| Arc::clone(clock));
         if is_empty && clock.is_none() && of_token.is_none() {
             return Ok(None);
         }
@@ -172,7 +172,8 @@ impl FilterFields {
 
     #[cfg(test)]
     pub(crate) fn compile_unlimited(self) -> Result<Option<Arc<Filter>>, ApiError> {
-        self.compile_with(None, &Limit::new(LimitKind::Filters, usize::MAX), '?')
+        let clock = Arc::new(tidegate_types::time::SystemClock::new()) as _;
+        self.compile_with(None, &Limit::new(LimitKind::Filters, usize::MAX), &clock, '?')
     }
 }
 
@@ -221,7 +222,7 @@ impl Filter {
                 .as_ref()
                 .is_none_or(|prefix| record.key.is_some_and(|key| key.starts_with(prefix.as_bytes())))
             && self.headers.iter().all(has)
-            && self.clock.as_ref().is_none_or(|clock| expiry().is_none_or(|expiry| clock.wall() < expiry))
+            && self.clock.as_ref().is_none_or(|clock| expiry().is_none_or(|expiry| clock.bounds().earliest < expiry))
             && self.text.as_ref().is_none_or(|wanted| texts().any(|text| wanted.is_match(text)));
         let result = match &self.expression {
             Some(expression) if holds => expression.evaluate(partition, record)?,

@@ -7,9 +7,11 @@ use std::sync::LazyLock;
 
 use ipnet::IpNet;
 
-/// No config allows these. Cloud providers serve the credentials of a machine on a link-local address.
-static NEVER: LazyLock<Vec<IpNet>> =
-    LazyLock::new(|| networks("0.0.0.0/8 169.254.0.0/16 224.0.0.0/3 ::/128 fe80::/10 ff00::/8"));
+/// No config allows these. Cloud providers serve the credentials of a machine on a link-local address, AWS also
+/// on `fd00:ec2::254` and its neighbours, and Alibaba Cloud on `100.100.100.200`.
+static NEVER: LazyLock<Vec<IpNet>> = LazyLock::new(|| {
+    networks("0.0.0.0/8 100.100.100.200/32 169.254.0.0/16 224.0.0.0/3 ::/128 fd00:ec2::/64 fe80::/10 ff00::/8")
+});
 static NOT_PUBLIC: LazyLock<Vec<IpNet>> = LazyLock::new(|| {
     networks(
         "10.0.0.0/8 100.64.0.0/10 127.0.0.0/8 172.16.0.0/12 192.0.0.0/24 192.0.2.0/24 192.88.99.0/24 192.168.0.0/16 \
@@ -82,6 +84,7 @@ mod tests {
             ("::1 fd00::1 fec0::1 2001::1 2001:db8::1 ::10.0.0.1 64:ff9b:1::1", Err(Denied::Private), Ok(())),
             ("::ffff:10.0.0.1 64:ff9b::a00:1 2002:a00:1::", Err(Denied::Private), Ok(())),
             ("0.0.0.0 169.254.0.1 224.0.0.1 255.255.255.255", Err(Denied::Never), Err(Denied::Never)),
+            ("100.100.100.200 ::ffff:100.100.100.200 fd00:ec2::254", Err(Denied::Never), Err(Denied::Never)),
             (":: fe80::1 ff02::1 ::ffff:169.254.0.1", Err(Denied::Never), Err(Denied::Never)),
         ] {
             for address in addresses.split(' ').map(|text| text.parse().unwrap()) {

@@ -8,6 +8,7 @@ use tidegate_cluster::Gateway;
 use tidegate_listener::client::Client;
 use tidegate_model::security::{AuditKind, AuditedCall, Direction, InFlight, RequestKind};
 use tidegate_types::TransactionId;
+use tidegate_types::acl::scoped::{Protocol, ScopeRule};
 
 use crate::auth::audit::is_refusal;
 use crate::auth::authenticate::authenticate;
@@ -96,6 +97,12 @@ impl SocketAccess {
         caller.admit(kind, false)?;
         caller.charge(Direction::In, bytes as u64);
         Ok(())
+    }
+
+    /// As [`Gateway::require_scope_rule`], for the frame with this `op`.
+    pub(super) fn require_scope_rule(&self, op: &str) -> Result<(), ApiError> {
+        let Some(caller) = &self.caller else { return Ok(()) };
+        Ok(caller.require_scope_rule(|| ScopeRule::of(Protocol::Socket, op))?)
     }
 
     /// Counts bytes for the client.

@@ -69,6 +69,34 @@ pub(super) fn invalid_frame(detail: impl Into<String>) -> ApiError {
 }
 
 impl Request {
+    /// The `op` of its frame.
+    pub(super) fn op(&self) -> &'static str {
+        match self {
+            Self::Hello(..) => "hello",
+            Self::Auth(..) => "auth",
+            Self::Subscribe(..) => "subscribe",
+            Self::Join(..) => "join",
+            Self::Credit(..) => "credit",
+            Self::Ack(..) => "ack",
+            Self::Pause(..) => "pause",
+            Self::Resume(..) => "resume",
+            Self::Unsubscribe(..) => "unsubscribe",
+            Self::Seek(..) => "seek",
+            Self::Produce(..) => "produce",
+            Self::Receive(..) => "receive",
+            Self::Settle(..) => "settle",
+            Self::Ping(..) => "ping",
+            Self::Pong => "pong",
+            Self::Transaction(request) => match **request {
+                TransactionRequest::Execute(_) => "execute",
+                TransactionRequest::Begin(_) => "begin",
+                TransactionRequest::Step(_) => "step",
+                TransactionRequest::Commit(_) => "commit",
+                TransactionRequest::Abort(_) => "abort",
+            },
+        }
+    }
+
     /// # Errors
     /// `invalid-frame`, and as [`parse_json`].
     pub(super) fn parse(message: &Bytes, is_binary: bool) -> Result<Self, ApiError> {

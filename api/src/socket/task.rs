@@ -315,6 +315,15 @@ impl Task {
         Ok(())
     }
 
+    /// Applies the caller's scope and quota to a request of so many bytes.
+    fn admit(&self, request: &Request, bytes: usize) -> Result<(), ApiError> {
+        self.access.require_scope_rule(request.op())?;
+        if matches!(request, Request::Subscribe(_) | Request::Join(_) | Request::Seek(_) | Request::Produce(..)) {
+            self.access.admit(RequestKind::Ordinary, bytes)?;
+        }
+        Ok(())
+    }
+
     /// Carries out a request of so many bytes. Those that it contains are added to `later`, the last one first.
     async fn carry_out(
         &mut self,
@@ -325,9 +334,7 @@ impl Task {
     ) -> Result<(), Refusal> {
         self.gateway.confirm().await.map_err(|error| Refusal::Violation(error.into()))?;
         self.protocol.admit(&request)?;
-        if matches!(request, Request::Subscribe(_) | Request::Join(_) | Request::Seek(_) | Request::Produce(..)) {
-            self.access.admit(RequestKind::Ordinary, bytes)?;
-        }
+        self.admit(&request, bytes)?;
         let id = request.id();
         match request {
             Request::Hello(hello) => {

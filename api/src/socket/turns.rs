@@ -161,7 +161,7 @@ impl Turns {
         }
         let gateway = settings.state.gateway()?.clone();
 
-        self.open.retain(|open| open.expires_at > gateway.now());
+        self.open.retain(|open| open.expires_at > gateway.clock().bounds().earliest);
         if matches!(request, TransactionRequest::Begin(_)) && self.open.len() >= OPEN_MAX {
             let detail = format!("a socket has at most {OPEN_MAX} open transactions");
             return Err(ApiError::new(ErrorCode::TooManyInFlight, detail).with("limit", OPEN_MAX));

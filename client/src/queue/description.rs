@@ -99,6 +99,9 @@ pub struct Queue {
     pub signing_secret: Option<String>,
     /// The time of its creation, in ms since 1970.
     pub created_at: i64,
+    /// Whether its pushes and dead letters have stopped, because the credential that set them up has ended.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub credential_ended: bool,
     /// Its figures; `None` after a change, and in a list if its coordinator has not answered.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub status: Option<QueueStatus>,

@@ -13,6 +13,7 @@
 
 mod admin;
 mod description;
+mod snapshot;
 mod work;
 mod worker;
 
@@ -20,5 +21,6 @@ pub use self::admin::{DeadLetters, OffsetRange, Peek, PeekedRecord, QueuePositio
 pub use self::description::{
     Backoff, LongKey, Push, PushAttempt, PushStatus, Queue, QueueSettings, QueueStatus, QueueTotals, Stall,
 };
+pub use self::snapshot::{QueueSnapshot, SnapshotSource};
 pub use self::work::{Job, Outcome, Receive, Received, Verdict};
 pub use self::worker::QueueWorker;

@@ -22,6 +22,7 @@ impl Broker {
 
     /// Compacts each log that needs it once, one after the other.
     pub(super) async fn compact_all(&self) {
+        self.partitions().seal_overdue_segments().await;
         for candidate in self.partitions().compaction_candidates() {
             let broker = self.clone();
             let topic = Arc::clone(&candidate.topic);

@@ -251,6 +251,10 @@ impl Broker {
         self.inner.clock.wall()
     }
 
+    pub(crate) fn clock(&self) -> &Arc<dyn Clock> {
+        &self.inner.clock
+    }
+
     /// The current metadata on this node.
     pub fn metadata(&self) -> VersionedImage {
         self.inner.metadata.borrow().clone()

@@ -176,13 +176,21 @@ impl<M: StateMachine> CoordinatorTask<M> {
     }
 
     fn begin_step(&self) -> Step<M::Record> {
-        Step { now: Instant::now(), wall: self.context.clock.wall(), records: Vec::new() }
+        let clock = &self.context.clock;
+        let bounds = clock.bounds();
+        let metadata = self.metadata.borrow();
+        Step {
+            earliest: bounds.earliest,
+            time_for_ages: clock.time_for_ages(),
+            accounts: Some((Arc::clone(&metadata.image.accounts), metadata.version)),
+            ..Step::new(Instant::now(), bounds.latest)
+        }
     }
 
     /// Decides the calls that wait, writes their records and sends the answers. Returns false if the write failed.
     async fn step(&mut self, first: Option<Queued<M>>, queue: &mut mpsc::Receiver<Queued<M>>) -> bool {
-        let mut step = self.begin_step();
         let image = Arc::clone(&self.metadata.borrow_and_update().image);
+        let mut step = self.begin_step();
         // Most machines of a node are empty.
         if !Arc::ptr_eq(&image, &self.image) && (first.is_some() || !self.machine.is_empty()) {
             self.image = Arc::clone(&image);

@@ -20,6 +20,7 @@ use tidegate_model::log_state::PartitionRef;
 use tidegate_model::metadata::image::{Topic, VersionedImage};
 use tidegate_model::security::principal::Principal;
 use tidegate_model::security::{AuditedRequest, Identity, Method, Operation, Resource};
+use tidegate_types::Clock;
 use tidegate_types::{NodeId, PartitionIndex, Timestamp, TopicName};
 
 pub use self::cluster::move_plan::{MoveGoal, ProposedMove};
@@ -61,6 +62,7 @@ pub use self::read::leader::{EpochOffset, LeaderError, LedPartition};
 pub use self::read::partition_read::{PartitionRead, ReadContent, ReadEnds, ReadPosition};
 pub use self::read::read_set::{ReadAnswer, ReadSet, TopicKey, TopicRef};
 pub use self::security::accounts::{NewToken, ReusableTicket};
+pub use self::security::revocation::Revoked;
 pub use self::security::usage::Usage;
 pub use self::stats::overview::{GroupOverview, NodeOverview, TopicOverview};
 pub use self::stats::{PartitionStats, TopicStats};
@@ -124,6 +126,11 @@ impl Gateway {
     /// The wall clock's time.
     pub fn now(&self) -> Timestamp {
         self.broker.now()
+    }
+
+    /// The clock of the node.
+    pub fn clock(&self) -> &Arc<dyn Clock> {
+        self.broker.clock()
     }
 
     /// The current metadata on this node, with all topics. See [`Gateway::sees_topic`].

@@ -39,6 +39,11 @@ impl Partition {
         let offsets = self.watch();
         let trim = move |log: &mut PartitionLog| {
             let to = trim_target(before, log.log_start(), offsets.borrow().high_watermark)?;
+            if to == log.log_end()
+                && let Err(error) = log.seal_active()
+            {
+                tracing::warn!(%error, "the last segment of a trimmed log stays on the disk");
+            }
             let removed = log.trim_to(to)?;
             Ok((log.log_start(), Some(removed)))
         };

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use tidegate_model::metadata::image::Topic;
 use tidegate_storage::{CompactionPolicy, CompactionResult, CompactionRun, DirtyRatio, Removal};
+use tidegate_types::Moment;
+use tidegate_types::time::TimeBounds;
 use tidegate_types::{Offset, PartitionIndex, TopicId};
 use uuid::Uuid;
 
@@ -25,6 +27,19 @@ impl Candidate {
 }
 
 impl PartitionRegistry {
+    /// Seals the active segments that have reached `max.compaction.lag.ms`. In a quiet partition, no append does that.
+    pub(crate) async fn seal_overdue_segments(&self) {
+        for (topic, partition) in self.all_open() {
+            if topic.config.cleanup_policy.compact
+                && !topic.history.is_restoring
+                && partition.compactor().is_active_overdue(&(&topic.config).into(), self.context.clock.moment())
+                && let Ok(Err(error)) = partition.with_log(|log| log.seal_active()).await
+            {
+                tracing::warn!(partition = %partition.id(), %error, "a segment was not sealed for its compaction");
+            }
+        }
+    }
+
     /// The logs that need compaction: first those that have reached `max.compaction.lag.ms`, then by their uncompacted
     /// share.
     pub(crate) fn compaction_candidates(&self) -> Vec<Candidate> {
@@ -37,7 +52,7 @@ impl PartitionRegistry {
         let ids: BTreeSet<_> = candidates.iter().map(Candidate::id).collect();
         let failed = self.faults.retain(FaultKind::CompactionFailed, &ids);
         metrics::gauge!("tidegate_compaction_uncleanable_partitions").set(failed as f64);
-        let now = self.context.clock.moment();
+        let now = Moment { wall: self.context.clock.bounds().earliest, ..self.context.clock.moment() };
         let dirty_ratio = |candidate: Candidate| {
             let (topic, partition) = candidate.id();
             if self.faults.has(FaultKind::CompactionFailed, topic, partition) {
@@ -68,10 +83,14 @@ impl PartitionRegistry {
         else {
             return;
         };
+
+        // If the time is in doubt, a tombstone stays from the latest time on, and expires by the earliest.
+        let TimeBounds { earliest, latest } = self.context.clock.bounds();
+        let delete_retention_ms = topic.config.delete_retention_ms.saturating_add(latest.millis() - earliest.millis());
         let run = CompactionRun {
-            policy: CompactionPolicy { tombstones_from, ..CompactionPolicy::from(&topic.config) },
+            policy: CompactionPolicy { tombstones_from, delete_retention_ms, ..CompactionPolicy::from(&topic.config) },
             high_watermark: candidate.partition.offsets().last_stable,
-            now: self.context.clock.moment(),
+            now: Moment { wall: earliest, ..self.context.clock.moment() },
             map_bytes: self.config.compaction_memory,
             io_bytes_per_second: self.config.compaction_bytes_per_second,
             seed: Uuid::new_v4().into_bytes(),

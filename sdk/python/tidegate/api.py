@@ -61,6 +61,8 @@ OPERATIONS = {
     "redriveDeadLetters": Operation('POST', '/v1/queues/{queue}/redrive', 'always', True, 'application/json'),
     "seekQueue": Operation('POST', '/v1/queues/{queue}/seek', 'never', False, 'application/json'),
     "settleRecords": Operation('POST', '/v1/queues/{queue}/settle', 'always', True, 'application/json'),
+    "exportQueue": Operation('GET', '/v1/queues/{queue}/snapshot', 'always', True, None),
+    "importQueue": Operation('PUT', '/v1/queues/{queue}/snapshot', 'always', False, 'application/json'),
     "listReassignments": Operation('GET', '/v1/reassignments', 'always', True, None),
     "createReassignment": Operation('POST', '/v1/reassignments', 'never', True, 'application/json'),
     "planReassignment": Operation('POST', '/v1/reassignments/plan', 'always', True, 'application/json'),
@@ -82,12 +84,12 @@ OPERATIONS = {
     "createTicket": Operation('POST', '/v1/security/tickets', 'never', True, 'application/json'),
     "listTokens": Operation('GET', '/v1/security/tokens', 'always', True, None),
     "createToken": Operation('POST', '/v1/security/tokens', 'always', True, 'application/json'),
-    "revokeToken": Operation('DELETE', '/v1/security/tokens/{token_id}', 'always', False, None),
+    "revokeToken": Operation('DELETE', '/v1/security/tokens/{token_id}', 'always', True, None),
     "listUsage": Operation('GET', '/v1/security/usage', 'always', True, None),
     "listUsers": Operation('GET', '/v1/security/users', 'always', True, None),
     "getUser": Operation('GET', '/v1/security/users/{user}', 'always', True, None),
     "putUser": Operation('PUT', '/v1/security/users/{user}', 'always', True, 'application/json'),
-    "deleteUser": Operation('DELETE', '/v1/security/users/{user}', 'always', False, None),
+    "deleteUser": Operation('DELETE', '/v1/security/users/{user}', 'always', True, None),
     "createKey": Operation('POST', '/v1/security/users/{user}/keys', 'never', True, 'application/json'),
     "getCaller": Operation('GET', '/v1/security/whoami', 'always', True, None),
     "getClusterStats": Operation('GET', '/v1/stats/cluster', 'always', True, None),
@@ -405,6 +407,16 @@ class Api:
         result: types.SettledRecords = self._send(Call(OPERATIONS["settleRecords"], path={"queue": queue}, body=body))
         return result
 
+    def export_queue(self, queue: str, *, part: int | None = None, snapshot_id: int | None = None) -> types.QueueSnapshotPart:
+        """Export the state of a queue."""
+        result: types.QueueSnapshotPart = self._send(Call(OPERATIONS["exportQueue"], path={"queue": queue}, query={"part": part, "snapshot_id": snapshot_id}))
+        return result
+
+    def import_queue(self, queue: str, body: types.ImportQueue) -> None:
+        """Import the state of a queue."""
+        result: None = self._send(Call(OPERATIONS["importQueue"], path={"queue": queue}, body=body))
+        return result
+
     def list_reassignments(self) -> types.ReassignmentList:
         """List reassignments."""
         result: types.ReassignmentList = self._send(Call(OPERATIONS["listReassignments"]))
@@ -510,9 +522,9 @@ class Api:
         result: types.TokenDetail = self._send(Call(OPERATIONS["createToken"], body=body))
         return result
 
-    def revoke_token(self, token_id: str) -> None:
+    def revoke_token(self, token_id: str) -> types.Revocation:
         """Revoke a token or a key."""
-        result: None = self._send(Call(OPERATIONS["revokeToken"], path={"token_id": token_id}))
+        result: types.Revocation = self._send(Call(OPERATIONS["revokeToken"], path={"token_id": token_id}))
         return result
 
     def list_usage(self, *, principal: str | None = None, limit: int | None = None) -> types.UsageList:
@@ -535,9 +547,9 @@ class Api:
         result: types.UserDetail = self._send(Call(OPERATIONS["putUser"], path={"user": user}, body=body))
         return result
 
-    def delete_user(self, user: str) -> None:
+    def delete_user(self, user: str) -> types.Revocation:
         """Delete a user."""
-        result: None = self._send(Call(OPERATIONS["deleteUser"], path={"user": user}))
+        result: types.Revocation = self._send(Call(OPERATIONS["deleteUser"], path={"user": user}))
         return result
 
     def create_key(self, user: str, body: types.CreateToken) -> types.TokenDetail:
@@ -1007,6 +1019,16 @@ class AsyncApi:
         result: types.SettledRecords = await self._send(Call(OPERATIONS["settleRecords"], path={"queue": queue}, body=body))
         return result
 
+    async def export_queue(self, queue: str, *, part: int | None = None, snapshot_id: int | None = None) -> types.QueueSnapshotPart:
+        """Export the state of a queue."""
+        result: types.QueueSnapshotPart = await self._send(Call(OPERATIONS["exportQueue"], path={"queue": queue}, query={"part": part, "snapshot_id": snapshot_id}))
+        return result
+
+    async def import_queue(self, queue: str, body: types.ImportQueue) -> None:
+        """Import the state of a queue."""
+        result: None = await self._send(Call(OPERATIONS["importQueue"], path={"queue": queue}, body=body))
+        return result
+
     async def list_reassignments(self) -> types.ReassignmentList:
         """List reassignments."""
         result: types.ReassignmentList = await self._send(Call(OPERATIONS["listReassignments"]))
@@ -1112,9 +1134,9 @@ class AsyncApi:
         result: types.TokenDetail = await self._send(Call(OPERATIONS["createToken"], body=body))
         return result
 
-    async def revoke_token(self, token_id: str) -> None:
+    async def revoke_token(self, token_id: str) -> types.Revocation:
         """Revoke a token or a key."""
-        result: None = await self._send(Call(OPERATIONS["revokeToken"], path={"token_id": token_id}))
+        result: types.Revocation = await self._send(Call(OPERATIONS["revokeToken"], path={"token_id": token_id}))
         return result
 
     async def list_usage(self, *, principal: str | None = None, limit: int | None = None) -> types.UsageList:
@@ -1137,9 +1159,9 @@ class AsyncApi:
         result: types.UserDetail = await self._send(Call(OPERATIONS["putUser"], path={"user": user}, body=body))
         return result
 
-    async def delete_user(self, user: str) -> None:
+    async def delete_user(self, user: str) -> types.Revocation:
         """Delete a user."""
-        result: None = await self._send(Call(OPERATIONS["deleteUser"], path={"user": user}))
+        result: types.Revocation = await self._send(Call(OPERATIONS["deleteUser"], path={"user": user}))
         return result
 
     async def create_key(self, user: str, body: types.CreateToken) -> types.TokenDetail:

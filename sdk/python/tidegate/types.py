@@ -614,6 +614,23 @@ class HistoryPartition(TypedDict):
     epochs: list["HistoryEpoch"]
 
 
+class ImportQueue(TypedDict):
+    'One part of a snapshot, and the partitions whose state it replaces.'
+
+    data: str
+    import_id: int
+    part: int
+    sources: list["ImportQueueSource"]
+
+
+class ImportQueueSource(TypedDict):
+    'A partition whose state an import replaces.'
+
+    index: int
+    partition: int
+    topic: str
+
+
 class JoinGroup(TypedDict):
     'What a member subscribes to.'
 
@@ -1095,6 +1112,7 @@ class QueueDetail(TypedDict):
 
     backoff: "QueueBackoff"
     created_at: int
+    credential_ended: NotRequired[bool]
     dead_letter_topic: str
     filter: NotRequired[str]
     lease_ms: int
@@ -1199,6 +1217,25 @@ QueueSettingsRequest = TypedDict("QueueSettingsRequest", {
     "runs_as": NotRequired[str],
     "topics": NotRequired[list[str]],
 })
+
+
+class QueueSnapshotPart(TypedDict):
+    'One part of the state of a queue.'
+
+    data: str
+    part_count: int
+    snapshot_id: int
+    sources: list["QueueSnapshotSource"]
+
+
+class QueueSnapshotSource(TypedDict):
+    'A partition in the snapshot of a queue.'
+
+    dead_letters: bool
+    first_unfinished_offset: NotRequired[int]
+    index: int
+    partition: int
+    topic: str
 
 
 class QueueStall(TypedDict):
@@ -1430,6 +1467,13 @@ class ResetPlan(TypedDict):
 
     applied: bool
     offsets: list["PlannedOffset"]
+
+
+class Revocation(TypedDict):
+    'What has stopped together with a credential.'
+
+    aborted_transactions: NotRequired[list[str]]
+    stalled_queues: list[str]
 
 
 class ScopeDetail(TypedDict):

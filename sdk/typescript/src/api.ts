@@ -113,6 +113,10 @@ export interface Api {
   seekQueue(request: { path: { 'queue': string }; body: types.SeekQueue | string } & CallOptions): Promise<undefined>;
   /** Settle records. */
   settleRecords(request: { path: { 'queue': string }; body: types.SettleRecords | string } & CallOptions): Promise<types.SettledRecords>;
+  /** Export the state of a queue. */
+  exportQueue(request: { path: { 'queue': string }; query?: { 'part'?: number; 'snapshot_id'?: number } } & CallOptions): Promise<types.QueueSnapshotPart>;
+  /** Import the state of a queue. */
+  importQueue(request: { path: { 'queue': string }; body: types.ImportQueue | string } & CallOptions): Promise<undefined>;
   /** List reassignments. */
   listReassignments(request?: CallOptions): Promise<types.ReassignmentList>;
   /** Move partitions to other replicas. */
@@ -156,7 +160,7 @@ export interface Api {
   /** Mint a token. */
   createToken(request: { body: types.CreateToken | string } & CallOptions): Promise<types.TokenDetail>;
   /** Revoke a token or a key. */
-  revokeToken(request: { path: { 'token_id': string } } & CallOptions): Promise<undefined>;
+  revokeToken(request: { path: { 'token_id': string } } & CallOptions): Promise<types.Revocation>;
   /** List what users hold. */
   listUsage(request?: { query?: { 'principal'?: string; 'limit'?: number } } & CallOptions): Promise<types.UsageList>;
   /** List users. */
@@ -166,7 +170,7 @@ export interface Api {
   /** Create or change a user. */
   putUser(request: { path: { 'user': string }; body: types.PutUser | string } & CallOptions): Promise<types.UserDetail>;
   /** Delete a user. */
-  deleteUser(request: { path: { 'user': string } } & CallOptions): Promise<undefined>;
+  deleteUser(request: { path: { 'user': string } } & CallOptions): Promise<types.Revocation>;
   /** Make an API key. */
   createKey(request: { path: { 'user': string }; body: types.CreateToken | string } & CallOptions): Promise<types.TokenDetail>;
   /** Describe the caller. */
@@ -300,6 +304,8 @@ export const OPERATIONS: Record<keyof Api, Operation> = {
   redriveDeadLetters: ["POST", "/v1/queues/{queue}/redrive", "always", true],
   seekQueue: ["POST", "/v1/queues/{queue}/seek", "never", false],
   settleRecords: ["POST", "/v1/queues/{queue}/settle", "always", true],
+  exportQueue: ["GET", "/v1/queues/{queue}/snapshot", "always", true],
+  importQueue: ["PUT", "/v1/queues/{queue}/snapshot", "always", false],
   listReassignments: ["GET", "/v1/reassignments", "always", true],
   createReassignment: ["POST", "/v1/reassignments", "never", true],
   planReassignment: ["POST", "/v1/reassignments/plan", "always", true],
@@ -321,12 +327,12 @@ export const OPERATIONS: Record<keyof Api, Operation> = {
   createTicket: ["POST", "/v1/security/tickets", "never", true],
   listTokens: ["GET", "/v1/security/tokens", "always", true],
   createToken: ["POST", "/v1/security/tokens", "always", true],
-  revokeToken: ["DELETE", "/v1/security/tokens/{token_id}", "always", false],
+  revokeToken: ["DELETE", "/v1/security/tokens/{token_id}", "always", true],
   listUsage: ["GET", "/v1/security/usage", "always", true],
   listUsers: ["GET", "/v1/security/users", "always", true],
   getUser: ["GET", "/v1/security/users/{user}", "always", true],
   putUser: ["PUT", "/v1/security/users/{user}", "always", true],
-  deleteUser: ["DELETE", "/v1/security/users/{user}", "always", false],
+  deleteUser: ["DELETE", "/v1/security/users/{user}", "always", true],
   createKey: ["POST", "/v1/security/users/{user}/keys", "never", true],
   getCaller: ["GET", "/v1/security/whoami", "always", true],
   getClusterStats: ["GET", "/v1/stats/cluster", "always", true],

@@ -800,6 +800,28 @@ export type HistoryPartition = {
   epochs: Array<HistoryEpoch>;
 };
 
+/** One part of a snapshot, and the partitions whose state it replaces. */
+export type ImportQueue = {
+  /** As `exportQueue` has returned it. */
+  data: string;
+  /** A random number that is the same for all parts of one import. */
+  import_id: number;
+  /** The number of the part. Send the parts in their order; a retry changes nothing. */
+  part: number;
+  /** The same for all parts. Other partitions keep their state. */
+  sources: Array<ImportQueueSource>;
+};
+
+/** A partition whose state an import replaces. */
+export type ImportQueueSource = {
+  /** Its `index` in the snapshot. */
+  index: number;
+  /** The partition. */
+  partition: number;
+  /** The topic. */
+  topic: string;
+};
+
 /** What a member subscribes to. */
 export type JoinGroup = {
   /** How partitions are distributed. All members of a group have the same. */
@@ -1506,6 +1528,8 @@ export type QueueDetail = {
   backoff: QueueBackoff;
   /** The time of its creation, in ms since 1970-01-01 UTC. */
   created_at: number;
+  /** True if its pushes and dead letters have stopped, because the credential that set them up has ended. */
+  credential_ended?: boolean;
   /** The topic for its dead letters; empty if they are only counted. */
   dead_letter_topic: string;
   /** The expression that chooses its records. */
@@ -1652,6 +1676,32 @@ export type QueueSettingsRequest = {
   runs_as?: string;
   /** The topics that it reads. The open records of a topic that is taken out are skipped. */
   topics?: Array<string>;
+};
+
+/** One part of the state of a queue. */
+export type QueueSnapshotPart = {
+  /** Opaque text for `importQueue`, of at most 512 KiB. */
+  data: string;
+  /** The number of parts of the snapshot. */
+  part_count: number;
+  /** Identifies the snapshot in the requests for its other parts. */
+  snapshot_id: number;
+  /** In part 0, the partitions of the snapshot that the caller may describe. */
+  sources: Array<QueueSnapshotSource>;
+};
+
+/** A partition in the snapshot of a queue. */
+export type QueueSnapshotSource = {
+  /** Whether the queue writes its dead letters to this partition, or has done so earlier. */
+  dead_letters: boolean;
+  /** The lowest offset that is open or unread. It is missing if there is none. */
+  first_unfinished_offset?: number;
+  /** Identifies the partition in the snapshot. */
+  index: number;
+  /** The partition. */
+  partition: number;
+  /** The topic. */
+  topic: string;
 };
 
 /** Why a part of a queue's work has stopped. */
@@ -1965,6 +2015,14 @@ export type ResetPlan = {
   applied: boolean;
   /** The changes. `commitOffsets` accepts this list. */
   offsets: Array<PlannedOffset>;
+};
+
+/** What has stopped together with a credential. */
+export type Revocation = {
+  /** The transactions that were open, and are aborted. Absent if a coordinator has not answered in time; its transactions are aborted all the same. */
+  aborted_transactions?: Array<string>;
+  /** The queues whose pushes and dead letters wait until a caller sets `push` or `dead_letter_topic` again. */
+  stalled_queues: Array<string>;
 };
 
 /** What a token is limited to. It may do only what the ACLs of its principal allow as well. */
@@ -2369,7 +2427,7 @@ export type TransactionDetail = {
   groups: Array<string>;
   /** The partitions that it writes, as far as the caller may describe their topics. */
   partitions: Array<TransactionPartition>;
-  /** Why it is aborted: `requested`, `timeout`, `fenced`, `step_failed`, `administrator` or `coordinator_changed`. */
+  /** Why it is aborted: `requested`, `timeout`, `fenced`, `step_failed`, `administrator`, `revoked` or `coordinator_changed`. */
   reason?: string;
   /** `open`, `committed` or `aborted`; `committing` or `aborting` until all partitions know the decision. */
   state: string;

@@ -1,5 +1,7 @@
 //! Which records compaction keeps.
 
+use std::cell::Cell;
+
 use tidegate_types::{Offset, Record, Timestamp};
 
 use super::key_map::KeyMap;
@@ -15,6 +17,8 @@ pub(crate) struct KeepRule {
     pub(crate) now: Timestamp,
     /// Tombstones from this offset on stay, whatever their horizon is.
     pub(crate) tombstones_from: Offset,
+    /// The earliest horizon of the tombstones that have stayed. One without a horizon counts as the latest time.
+    pub(crate) first_kept_horizon: Cell<Option<Timestamp>>,
 }
 
 impl KeepRule {
@@ -26,7 +30,12 @@ impl KeepRule {
         // A batch gets its horizon when it is first compacted. From then on there are no older records of the
         // tombstone's key.
         let is_expired = record.offset < self.tombstones_from && horizon.is_some_and(|horizon| horizon < self.now);
-        self.is_latest(record) && (record.value.is_some() || !is_expired)
+        let stays = self.is_latest(record) && (record.value.is_some() || !is_expired);
+        if stays && record.value.is_none() {
+            let horizon = horizon.unwrap_or(Timestamp::from_millis(i64::MAX));
+            self.first_kept_horizon.update(|first| Some(first.map_or(horizon, |first| first.min(horizon))));
+        }
+        stays
     }
 
     /// Whether `record` is the last one of its key. Records without a key are older than the topic's compaction, and do
@@ -49,7 +58,13 @@ mod tests {
         let mut latest = KeyMap::new(1 << 10, 10, &[7; 16]);
         latest.note(b"a", offset(5));
         latest.note(b"b", offset(7));
-        let rule = KeepRule { latest, end: offset(10), now: Timestamp::from_millis(1000), tombstones_from: offset(8) };
+        let rule = KeepRule {
+            latest,
+            end: offset(10),
+            now: Timestamp::from_millis(1000),
+            tombstones_from: offset(8),
+            first_kept_horizon: None.into(),
+        };
         for (at, key, has_value, horizon, stays) in [
             (5, Some("a"), true, None, true),
             (4, Some("a"), true, None, false),

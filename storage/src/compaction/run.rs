@@ -3,7 +3,7 @@
 
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use tidegate_types::{Moment, Offset, Timestamp};
 
@@ -19,6 +19,8 @@ use crate::segment::Segment;
 use crate::segment::list::{Outcomes, SegmentList};
 use crate::transactions::AbortedList;
 
+const DAY_MS: i64 = 86_400_000;
+
 /// Compacts one log. [`crate::PartitionLog::compactor`] creates it, and [`crate::PartitionLog::install`] installs the
 /// compacted segments.
 #[derive(Debug, Clone)]
@@ -26,6 +28,8 @@ pub struct Compactor {
     home: LogDirectory,
     shared: Arc<SegmentList>,
     note: CheckpointEntry,
+    /// When a tombstone can be removed next, in ms since 1970. It is in the past until a run has looked at all.
+    tombstones_due: Arc<AtomicI64>,
 }
 
 /// The settings of one run.
@@ -79,15 +83,40 @@ pub enum CompactionResult {
 
 impl Compactor {
     pub(crate) fn new(home: LogDirectory, shared: Arc<SegmentList>, note: CheckpointEntry) -> Self {
-        Self { home, shared, note }
+        Self { home, shared, note, tombstones_due: Arc::default() }
     }
 
     /// Why the log should be compacted; `None` if it should not.
     pub fn look(&self, policy: &CompactionPolicy, high_watermark: Offset, now: Moment) -> Option<DirtyRatio> {
         let facts = facts(&self.shared.segments.load());
+        let wall = now.wall;
         let now = self.shared.clock.time(now);
         let end = plan::compactable(&facts, high_watermark, now, policy);
-        plan::dirt(&facts, end, self.first_dirty(&facts), now, policy)
+        plan::dirt(&facts, end, self.first_dirty(&facts), now, policy).or_else(|| {
+            self.has_due_tombstones(&facts, end, wall, policy).then_some(DirtyRatio { ratio: 0.0, is_overdue: true })
+        })
+    }
+
+    /// Whether the active segment has to be sealed, because its first record has reached `max.compaction.lag.ms`.
+    pub fn is_active_overdue(&self, policy: &CompactionPolicy, now: Moment) -> bool {
+        let segments = self.shared.segments.load();
+        let arrivals = segments.last().filter(|active| active.bytes() > 0).map(|active| active.arrivals.get());
+        arrivals.is_some_and(|it| self.shared.clock.time(now).millis().saturating_sub(it.first) > policy.lag_ms_max)
+    }
+
+    /// A tombstone has a key, which may be personal data too. So a log with a maximum lag is compacted for its
+    /// tombstones alone.
+    fn has_due_tombstones(
+        &self,
+        facts: &[SegmentSummary],
+        end: usize,
+        now: Timestamp,
+        policy: &CompactionPolicy,
+    ) -> bool {
+        policy.lag_ms_max < i64::MAX
+            && end > 0
+            && facts[end].base >= self.first_dirty(facts)
+            && self.tombstones_due.load(Ordering::Relaxed) < now.millis()
     }
 
     /// The offset up to which the log is compacted. It has no value that a tombstone below this offset deletes.
@@ -131,10 +160,11 @@ impl Compactor {
 
         let bound = round.high_watermark.min(decided_end);
         let facts = facts(&segments);
-        let end = plan::compactable(&facts, bound, self.shared.clock.time(round.now), &round.policy);
+        let now = self.shared.clock.time(round.now);
+        let end = plan::compactable(&facts, bound, now, &round.policy);
         let first_dirty = self.first_dirty(&facts);
         let dirty = plan::dirty(&facts, end, first_dirty);
-        if dirty.is_empty() {
+        if dirty.is_empty() && !self.has_due_tombstones(&facts, end, round.now.wall, &round.policy) {
             return Ok(CompactionResult::Done(CompactionReport::nothing(first_dirty)));
         }
         let pace = RateLimiter::new(Arc::clone(&round.stop), round.io_bytes_per_second);
@@ -175,6 +205,13 @@ impl Compactor {
             return Ok(CompactionResult::Cancelled);
         }
         self.note.set(rule.end)?;
+
+        // The lag spaces the runs, also while another replica still needs a tombstone that is due.
+        let due = rule.first_kept_horizon.get().map_or(i64::MAX, |first| first.min(horizon).millis());
+        self.tombstones_due.store(
+            due.max(round.now.wall.millis().saturating_add(round.policy.lag_ms_max.min(DAY_MS))),
+            Ordering::Relaxed,
+        );
         Ok(CompactionResult::Done(report))
     }
 
@@ -257,7 +294,13 @@ fn map_keys(
 ) -> Result<Option<KeepRule>, Error> {
     let end = segments[dirty.end].base;
     let latest = KeyMap::new(round.map_bytes, end.since(first_dirty), &round.seed);
-    let mut rule = KeepRule { latest, end, now: round.now.wall, tombstones_from: round.policy.tombstones_from };
+    let mut rule = KeepRule {
+        latest,
+        end,
+        now: round.now.wall,
+        tombstones_from: round.policy.tombstones_from,
+        first_kept_horizon: None.into(),
+    };
     for segment in &segments[dirty] {
         let aborted = aborted.batches_in(segment.offsets());
         let walk = each_batch(segment, &*segment.open()?, pace, &mut |batch| {
@@ -285,7 +328,7 @@ fn map_keys(
             ScanEnd::Stopped => return Ok(None),
         }
     }
-    if rule.end <= first_dirty {
+    if rule.end < end && rule.end <= first_dirty {
         let reason = format!(
             "the keys of the batch at offset {} do not fit into {} bytes of memory (log.cleaner.dedupe.buffer.size)",
             rule.end, round.map_bytes

@@ -127,7 +127,7 @@ pub(super) fn draw_config(random: &mut SplitMix) -> TopicConfig {
         retention_ms: (!random.one_in(3)).then(|| signed(random.pick(&[0, 300, 2_000]))),
         retention_bytes: random.one_in(3).then(|| random.pick(&[0, 1_000, 4_000])),
         compaction_lag_ms_min: signed(random.pick(&[0, 0, 200])),
-        compaction_lag_ms_max: signed(random.pick(&[500, 1 << 40])),
+        compaction_lag_ms_max: random.pick(&[500, i64::MAX, i64::MAX, i64::MAX]),
         delete_retention_ms: signed(random.pick(&[0, 200, 1 << 40])),
         dirty_ratio_min: 0.0,
         ..TopicConfig::default()

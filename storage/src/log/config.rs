@@ -19,6 +19,9 @@ pub struct LogConfig {
     pub index_interval_bytes: u64,
     /// Whether each append is synced before the next.
     pub syncs_each_append: bool,
+    /// Whether small appends may be copied to the journal, which keeps them until it needs the space. A topic that has
+    /// a deadline for its compaction must leave no such copies.
+    pub uses_journal: bool,
     /// How long idempotency keys are remembered.
     pub keys: IdempotencyConfig,
 }
@@ -34,6 +37,7 @@ impl From<&TopicConfig> for LogConfig {
             index_bytes: config.segment_index_bytes,
             index_interval_bytes: config.index_interval_bytes,
             syncs_each_append: config.durability == Durability::Fsync,
+            uses_journal: compaction_ms >= i64::MAX.unsigned_abs(),
             keys: IdempotencyConfig { window_ms: config.key_window_ms, entries_max: config.key_window_entries },
         }
     }

@@ -22,6 +22,7 @@ impl PartitionLog {
         // An entry in the manifest needs a sync of the segment.
         let is_plain = |bytes_before: u64| bytes_before + bytes < self.recorded_bytes + MANIFEST_INTERVAL_BYTES;
         self.config.syncs_each_append
+            && self.config.uses_journal
             && self.journal.staged_bytes + bytes < GROUP_BYTES_MAX
             && is_contiguous
             && self.disk.journal.is_accepting()

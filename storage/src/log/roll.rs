@@ -26,6 +26,15 @@ impl PartitionLog {
         size > 0 && (is_too_large || is_too_far || is_too_old || active.has_full_index(self.config.index_bytes))
     }
 
+    /// Begins a new segment unless the active one is empty, so that its records can be compacted or deleted.
+    ///
+    /// # Errors
+    /// As [`PartitionLog::append`].
+    pub fn seal_active(&mut self) -> Result<(), Error> {
+        self.check_poison()?;
+        if self.active.as_ref().is_some_and(|active| active.bytes() > 0) { self.roll() } else { Ok(()) }
+    }
+
     /// Begins a new segment at the log's end. The old segment is synced before the new one exists, so only the last
     /// segment can have a torn write.
     ///

@@ -45,6 +45,8 @@ fn wrong_epochs_of_a_leader_make_no_replicas_differ() {
         (0..2).for_each(|n| write(&nodes, 1, topic, &json!(n)));
     }
 
+    // Otherwise node 2 could be fenced, and would later not form a majority with node 3.
+    nodes.signal(3, rustix::process::Signal::STOP).unwrap();
     nodes.kill(2).unwrap();
     nodes.kill(3).unwrap();
     for topic in TOPICS {

@@ -15,6 +15,7 @@ mod power_cuts;
 mod rebalance;
 mod replicas;
 mod restores;
+mod stale_voters;
 mod standing;
 mod stats;
 mod unknown_end;
@@ -161,7 +162,7 @@ fn a_controller_that_gets_no_calls_steps_aside() {
     write(&nodes, others[0], "t", &json!(1));
 }
 
-/// After all nodes were killed and started in any order, they have the same metadata, and every partition has a leader
+/// After all nodes were killed, and started in any order, they have the same metadata, and every partition has a leader
 /// and all replicas.
 #[test]
 #[ignore = "make test-long"]
@@ -169,9 +170,10 @@ fn all_nodes_are_killed_and_started_in_every_order() {
     let mut nodes = Nodes::running(3).unwrap();
     let load = Load::start(&nodes, &[1, 2, 3]).unwrap();
     let orders = [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]];
-    for (killed, [first, second, third]) in orders.into_iter().rev().cycle().skip(1).zip(orders) {
+    for [first, second, third] in orders {
         load.progresses(&nodes).unwrap();
-        killed.into_iter().try_for_each(|node| nodes.kill(node)).unwrap();
+        // If one died earlier and was fenced, it could not start with only one other.
+        nodes.kill_all().unwrap();
         nodes.start(first).unwrap();
         let is_waiting = |answer: &Answer| answer.code() == "starting" && answer.text().contains("without a majority");
         nodes

@@ -1,5 +1,6 @@
 //! One node as its operator sees it: start, stop, configs, limits and figures.
 
+mod clocks;
 mod config;
 mod console;
 mod graceful;

@@ -1,25 +1,33 @@
 //! Queues in a backup.
 
 use serde_json::json;
+use tidegate_tests::endpoint::Endpoint;
 use tidegate_tests::guarded::Guarded;
 use tidegate_tests::process;
 
 use super::{NULL, Queue, fill, produce, start, values};
 
 /// Returns the messages of a command that succeeds.
-fn backup(node: &Guarded, words: &[&str]) -> String {
+pub(super) fn backup(node: &Guarded, words: &[&str]) -> String {
+    try_backup(node, words).unwrap()
+}
+
+fn try_backup(node: &Guarded, words: &[&str]) -> Result<String, String> {
     let server = format!("http://{}", node.admin.address);
     let access = ["--server", &server, "--token", &node.admin.token, "--without-accounts"];
     let (code, _, messages) = process::run(&[&["backup"], words, &access].concat()).unwrap();
-    assert_eq!(code, Some(0), "{messages}");
-    messages
+    if code == Some(0) { Ok(messages) } else { Err(messages) }
 }
 
 /// Finished records stay finished, open ones come again, delays hold, and dead letters can be redriven.
 #[test]
 fn a_restored_queue_goes_on() {
     let node = start();
-    let queue = Queue::create(&node.admin, "q", &json!({"max_deliveries": 3, "filter": "value != 5"}));
+    let queue = Queue::create(
+        &node.admin,
+        "q",
+        &json!({"max_deliveries": 3, "filter": "value != 5", "backoff": {"first_ms": 0}}),
+    );
     Queue::create(&node.admin, "hooks", &json!({"push": {"url": "http://127.0.0.1:9/a"}, "from": "latest"}));
     fill(&node.admin, 6);
     let bad = json!({"value": 7, "headers": [{"name": "tg-priority", "value": "bad"}]});
@@ -38,6 +46,7 @@ fn a_restored_queue_goes_on() {
     let new = Guarded::start(&["--set", "push.allowed.networks=127.0.0.1/32"]).unwrap();
     let messages = backup(&new, &["restore", path]);
     assert!(messages.contains("queue q is restored") && messages.contains("rotate-secret hooks"), "{messages}");
+    assert!(messages.contains("not restored: the credential of queue hooks"), "{messages}");
     assert_eq!(Queue::named(&new.admin, "hooks").must("GET", "", &NULL)["paused"], true);
 
     let restored = Queue::named(&new.admin, "q");
@@ -47,7 +56,7 @@ fn a_restored_queue_goes_on() {
     restored.must("POST", "/redrive", &NULL);
     assert_eq!(restored.next()["value"], 3);
 
-    assert!(backup(&new, &["restore", path]).contains("the queue q, because one of that name is in use"));
+    assert!(backup(&new, &["restore", path]).contains("queue q keeps its present state"));
     restored.until(&json!({"leased": 3}));
 }
 
@@ -107,6 +116,121 @@ fn a_queue_is_there_before_its_topics_open() {
     restored.until(&json!({"totals/lost": 0}));
 
     let trail = || new.admin.call("GET", "/v1/topics/__audit/partitions/0/records?offset=0", &NULL).unwrap().text();
-    tidegate_tests::wait::until("the events are written", || trail().contains("seekQueue"));
-    assert!(trail().find("ensureQueue").unwrap() < trail().find("finishRestore").unwrap());
+    tidegate_tests::wait::until("the events are written", || trail().contains("finishRestore"));
+    assert!(trail().find("importQueue").unwrap() < trail().find("finishRestore").unwrap());
+}
+
+fn backed_up(node: &Guarded) -> (tempfile::TempDir, String) {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().to_str().unwrap().to_owned();
+    backup(node, &["create", &path]);
+    (folder, path)
+}
+
+#[test]
+fn a_restored_topic_repeats_no_push() {
+    let node = start();
+    let endpoint = Endpoint::start(|_| Some((204, &[]))).unwrap();
+    let queue = Queue::create(&node.admin, "q", &json!({"push": {"url": endpoint.url()}}));
+    fill(&node.admin, 3);
+    queue.until(&json!({"totals/acknowledged": 3}));
+    let (_folder, path) = backed_up(&node);
+
+    node.admin.must("DELETE", "/v1/topics/t", &NULL).unwrap();
+    let messages = backup(&node, &["restore", &path, "t"]);
+    fill(&node.admin, 1);
+    endpoint.until_requests(4);
+    queue.until(&json!({"unread": 0, "ready": 0, "leased": 0}));
+    assert_eq!(endpoint.requests().len(), 4);
+    assert!(messages.contains("not restored: the dead letters of queue q"), "{messages}");
+}
+
+/// The open records are 15,000 ranges, and their snapshot has several parts. The state also survives a restart.
+#[test]
+fn many_scattered_open_records_are_restored_exactly() {
+    let node = start();
+    let queue = Queue::create(&node.admin, "q", &json!({}));
+    let pair = [json!({"value": 0}), json!({"value": 1, "delay_ms": 3_600_000})];
+    for _ in 0..15 {
+        produce(&node.admin, &pair.iter().cycle().take(2_000).cloned().collect());
+        let receipts = Vec::from_iter(queue.ready().into_iter().map(|mut job| job["receipt"].take()));
+        queue.must("POST", "/settle", &json!({"ack": receipts}));
+    }
+
+    let (_folder, new) = restored(&node, |_| {});
+    let new = new.restart(&[]).unwrap();
+    Queue::named(&new.admin, "q").until(&json!({"unread": 0, "ready": 0, "timed": 15_000}));
+    assert_eq!(queue.must("GET", "/snapshot", &NULL)["part_count"], 2);
+}
+
+#[test]
+fn the_parts_of_an_import_count_once_and_in_their_order() {
+    let node = start();
+    let queue = Queue::create(&node.admin, "q", &json!({}));
+    fill(&node.admin, 2);
+    queue.until(&json!({"ready": 2}));
+    let data = queue.must("GET", "/snapshot", &NULL)["data"].take();
+    let import = |part: u32, data: &serde_json::Value| {
+        let sources = json!([{"index": 0, "topic": "t", "partition": 0}]);
+        queue.call("PUT", "/snapshot", &json!({"import_id": 1, "part": part, "sources": sources, "data": data})).status
+    };
+    assert_eq!(import(0, &data), 422, "the queue is not paused");
+
+    queue.must("PATCH", "", &json!({"paused": true}));
+    assert_eq!([import(1, &data), import(0, &json!("AAk=")), import(0, &json!("AA=="))], [409, 422, 204]);
+    assert_eq!([1, 1, 0, 3].map(|part| import(part, &data)), [204, 204, 204, 409]);
+    queue.until(&json!({"ready": 2, "unread": 0}));
+}
+
+#[test]
+fn a_restore_says_what_is_impossible_before_it_changes_anything() {
+    let node = start();
+    Queue::create(&node.admin, "q", &json!({}));
+    fill(&node.admin, 1);
+    let (_folder, path) = backed_up(&node);
+    let later = Queue::create(&node.admin, "later", &json!({}));
+    node.admin.must("DELETE", "/v1/topics/t", &NULL).unwrap();
+    assert!(try_backup(&node, &["restore", &path, "t"]).unwrap_err().contains("tidegate queue pause later"));
+
+    later.must("PATCH", "", &json!({"paused": true}));
+    assert!(backup(&node, &["restore", &path, "t", "--dry-run"]).contains("not restored: the state of queue later"));
+
+    node.admin.must("DELETE", "/v1/queues/q", &NULL).unwrap();
+    node.admin.must("PUT", "/v1/groups/q/members/m", &json!({"topics": ["q.dlq"]})).unwrap();
+    assert!(try_backup(&node, &["restore", &path, "t"]).unwrap_err().contains("a group has the name of the queue q"));
+    assert_eq!(node.admin.call("GET", "/v1/topics/t", &NULL).unwrap().status, 404);
+}
+
+#[test]
+fn no_offsets_are_committed_under_the_name_of_a_queue() {
+    let node = start();
+    Queue::create(&node.admin, "q", &json!({}));
+    let offsets = json!({"offsets": [{"topic": "t", "partition": 0, "next_offset": 0}]});
+    assert_eq!(node.admin.call("PUT", "/v1/groups/q/offsets", &offsets).unwrap().code(), "name-in-use");
+}
+
+#[test]
+fn later_defaults_of_the_cluster_delete_no_restored_records() {
+    let node = start();
+    let (_folder, path) = backed_up(&node);
+    node.admin.must("DELETE", "/v1/topics/t", &NULL).unwrap();
+    node.admin.must("PATCH", "/v1/cluster/config", &json!({"config": {"log.cleanup.policy": "compact"}})).unwrap();
+
+    backup(&node, &["restore", &path]);
+    assert_eq!(node.admin.must("GET", "/v1/topics/t", &NULL).unwrap()["config"]["cleanup.policy"]["value"], "delete");
+}
+
+#[test]
+fn a_later_backup_keeps_the_state_in_a_deleted_topic() {
+    let node = start();
+    node.admin.must("PUT", "/v1/topics/other", &json!({})).unwrap();
+    let queue = Queue::create(&node.admin, "q", &json!({"topics": ["t", "other"]}));
+    fill(&node.admin, 2);
+    queue.settle("ack", &queue.next());
+    let (_folder, path) = backed_up(&node);
+
+    node.admin.must("DELETE", "/v1/topics/t", &NULL).unwrap();
+    backup(&node, &["create", &path]);
+    backup(&node, &["restore", &path, "t"]);
+    assert_eq!(values(&queue.ready()), json!([1]));
 }

@@ -93,3 +93,23 @@ fn dead_letters_are_neither_passed_in_a_circle_nor_compacted() {
     ];
     assert_eq!(answers.map(|answer| answer.json()["errors"][0]["code"].take()), ["cycle", "compacted-topic"]);
 }
+
+#[test]
+fn nothing_makes_a_dead_letter_topic_compacted() {
+    let node = start();
+    let call = |method, body| node.admin.call(method, "/v1/topics/dead", &body).unwrap();
+    let policy = || call("GET", NULL).json()["config"]["cleanup.policy"]["value"].take();
+    call("PUT", json!({}));
+    Queue::create(&node.admin, "q", &json!({"dead_letter_topic": "dead"}));
+
+    node.admin.must("PATCH", "/v1/cluster/config", &json!({"config": {"log.cleanup.policy": "compact"}})).unwrap();
+    let after_default = policy();
+
+    call("PATCH", json!({"config": {"cleanup.policy": null}}));
+    let after_reset = policy();
+
+    call("DELETE", NULL);
+    call("PUT", json!({"config": {"cleanup.policy": "compact"}}));
+    call("PUT", json!({}));
+    assert_eq!([after_default, after_reset, policy()], ["delete"; 3]);
+}

@@ -5,6 +5,7 @@ mod campaigns;
 mod cluster;
 mod dead_letters;
 mod push;
+mod restore_property;
 mod rights;
 mod schedule;
 mod share;

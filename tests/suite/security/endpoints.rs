@@ -3,10 +3,14 @@
 //!
 //! `TABLE=1` prints the statuses.
 
+use std::collections::BTreeMap;
+
+use kafka_protocol::messages::{ApiKey, ApiVersionsRequest};
 use serde_json::{Value, json};
 use tidegate_tests::http::{Answer, Request};
 use tidegate_tests::issuer::{ALLOWED, Issuer, NOT_ALLOWED, seconds_from_now};
 use tidegate_tests::live::Socket;
+use tidegate_types::acl::scoped::{Protocol, ScopeRule};
 
 use super::{Caller, Guarded, NULL, create, node_with, until};
 
@@ -26,7 +30,7 @@ const FOR_EVERY_USER: &str = "getLimits listNodes getNode listTopics listTopicSt
 /// Operations that cannot succeed on a lone node. Their problem comes after the check of the right.
 const REFUSED_LATER: [&str; 4] = ["addNode", "removeNode", "replaceNode", "revokeToken"];
 const PUSHES: &str = "--set=push.allowed.networks=127.0.0.1/32";
-const BATCH: &[u8] = include_bytes!("../../fixtures/produce-frames/java_4.4.0_plain.batches");
+pub(super) const BATCH: &[u8] = include_bytes!("../../fixtures/produce-frames/java_4.4.0_plain.batches");
 
 struct Table {
     node: Guarded,
@@ -74,6 +78,7 @@ impl Table {
             _ if id.ends_with("Producer") || matches!(id, "beginTransaction" | "begin") => {
                 others = vec!["allow read topic *".to_owned()]
             }
+            "importQueue" => own.extend(["allow read topic *", "allow read group *"].map(str::to_owned)),
             "beginRestore" => own.push(format!("allow delete topic {TOPIC}")),
             "alterTopic" => own.push(format!("allow alter_configs topic {TOPIC}")),
             "deleteOffsets" | "planReassignment" => own.push(format!("allow describe topic {TOPIC}")),
@@ -173,6 +178,7 @@ impl Table {
             "checkAcl" => json!({"principal": "User:a", "operation": "describe", "resource_type": "cluster"}),
             "setQuota" => json!({"principal": "User:a", "rate": {}}),
             "createTicket" => json!({"path": "/"}),
+            "importQueue" => json!({"import_id": 1, "part": 0, "sources": [], "data": "AA=="}),
             "seekQueue" => json!({"to": "earliest"}),
             _ => json!({}),
         };
@@ -342,11 +348,7 @@ fn every_frame_needs_its_right() {
     let table = Table::new();
     let document = table.strangers[0].must("GET", "/openapi.json", &NULL).unwrap();
     table.node.admin.must("PUT", &format!("/v1/queues/{QUEUE}"), &json!({"topics": [TOPIC]})).unwrap();
-    let frames = document["paths"]["/v1/ws"]["get"]["x-tidegate-stream"]["requestBody"].as_array().unwrap().iter();
-    let schemas = frames.map(|frame| document.pointer(&frame["$ref"].as_str().unwrap()[1..]).unwrap());
-    for op in
-        schemas.flat_map(|schema| schema["properties"]["op"]["enum"].as_array().unwrap()).map(|op| op.as_str().unwrap())
-    {
+    for op in ops(&document) {
         let (mut frame, access) = frame(op, &table.node.admin.token);
         let mut outcomes = Vec::new();
         let hellos = table
@@ -386,4 +388,94 @@ fn every_frame_needs_its_right() {
     let all = format!("/v1/topics/{TOPIC}/partitions/0/records?offset=1&isolation=read_uncommitted");
     let page = table.node.admin.must("GET", &all, &NULL).unwrap();
     assert_eq!(page["records"].as_array().unwrap().len(), 3, "only one produce, execute and step have written");
+}
+
+/// The frames that a client can send.
+fn ops(document: &Value) -> impl Iterator<Item = &str> {
+    let frames = document["paths"]["/v1/ws"]["get"]["x-tidegate-stream"]["requestBody"].as_array().unwrap().iter();
+    let schemas = frames.map(|frame| document.pointer(&frame["$ref"].as_str().unwrap()[1..]).unwrap());
+    schemas.flat_map(|schema| schema["properties"]["op"]["enum"].as_array().unwrap()).map(|op| op.as_str().unwrap())
+}
+
+impl Table {
+    /// A token of the administrator that may do everything with names that have this prefix.
+    fn scoped(&self, prefix: &str) -> Caller {
+        let names = json!([{"prefix": prefix}]);
+        let scope = json!({"actions": ["all"], "topics": names, "groups": names, "transactional_ids": names, "cluster": prefix.is_empty()});
+        self.node.admin.mint(&json!({"scope": scope, "can_mint": true})).unwrap()
+    }
+
+    /// Sends a request for resources of the administrator that are outside the token's scope.
+    fn check_scoped_request(&self, (method, template, operation): (&str, &str, &Value), rule: ScopeRule) {
+        let id = operation["operationId"].as_str().unwrap();
+        let admin = &self.node.admin;
+        let cursor = self.prepare(id, template);
+        let transaction = begin(admin);
+        let key = admin.token_path().unwrap();
+        let key = key.rsplit('/').next().unwrap();
+        let path = template.replace("{transaction_id}", &transaction).replace("{token_id}", key);
+        let group = if template.contains("{queue}") { QUEUE } else { GROUP };
+        let request = self.request((method, &path, operation), (TOPIC, group), &cursor);
+
+        let answer = self.scoped(if rule == ScopeRule::Refused { "" } else { "other" }).send(request).unwrap();
+        let text = answer.text();
+        let secrets = [TOPIC, GROUP, QUEUE, &transaction, &format!(r#""id":"{key}""#)].map(|name| text.contains(name));
+        let holds = match rule {
+            ScopeRule::WithinScope | ScopeRule::Refused => answer.status == 403,
+            ScopeRule::OwnState if path != template => answer.status == 404,
+            // The examples of the document have such names.
+            _ => answer.status < 300 && (id == "getOpenApi" || !secrets.contains(&true)),
+        };
+        assert!(holds, "{id} is not {rule:?}: {text}");
+    }
+
+    fn check_scoped_frame(&self, op: &str, rule: ScopeRule) {
+        let (mut frame, access) = frame(op, "");
+        assert_eq!(rule == ScopeRule::WithinScope, !access.is_empty(), "{op}");
+        let foreign = frame.get_mut("transaction_id").map(|id| *id = begin(&self.node.admin).into());
+        if foreign.is_some() || rule == ScopeRule::WithinScope {
+            let mut socket = self.scoped("other").socket().unwrap();
+            socket.send(&frame).unwrap();
+            let expected = if rule == ScopeRule::WithinScope { 403 } else { 404 };
+            assert_eq!(until(&mut socket, &["error"])["problem"]["status"], expected, "{op}");
+        }
+    }
+}
+
+/// The tests of Kafka's protocol check that its requests keep their rules. `make docs` writes the table of the guide.
+#[test]
+fn every_operation_has_a_rule_for_scoped_tokens() {
+    let table = Table::new();
+    let document = table.strangers[0].must("GET", "/openapi.json", &NULL).unwrap();
+    let mut rows = BTreeMap::<_, Vec<_>>::new();
+    let mut rule_of = |protocol, name: &str| {
+        let rule = ScopeRule::of(protocol, name).unwrap_or_else(|| panic!("{name} has no rule for scoped tokens"));
+        rows.entry((rule, protocol as usize)).or_default().push(format!("`{name}`"));
+        rule
+    };
+
+    table.prepare("", "{group}");
+    table.prepare("", "{queue}");
+    for (template, item) in document["paths"].as_object().unwrap() {
+        for (method, operation) in item.as_object().unwrap() {
+            let rule = rule_of(Protocol::Http, operation["operationId"].as_str().unwrap());
+            if template != "/v1/ws" {
+                table.check_scoped_request((method, template, operation), rule);
+            }
+        }
+    }
+    ops(&document).for_each(|op| table.check_scoped_frame(op, rule_of(Protocol::Socket, op)));
+
+    let mut kafka = tidegate_tests::kafka::Client::connect(table.node.process.kafka_address()).unwrap();
+    for api in kafka.call(0, &ApiVersionsRequest::default()).unwrap().api_keys {
+        rule_of(Protocol::Kafka, &format!("{:?}", ApiKey::try_from(api.api_key).unwrap()));
+    }
+
+    let mut text = "| rule | protocol | operations |\n|---|---|---|\n".to_owned();
+    for ((rule, protocol), mut names) in rows {
+        names.sort();
+        let rule = ["open", "filtered", "within the scope", "own state", "refused"][rule as usize];
+        text += &format!("| {rule} | {} | {} |\n", ["HTTP", "WebSocket", "Kafka"][protocol], names.join(", "));
+    }
+    tidegate_tests::tables::check_part("docs/guide/security.md", "scoped operations", &text).unwrap();
 }

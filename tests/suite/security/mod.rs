@@ -12,6 +12,7 @@ mod nodes;
 mod pages;
 mod quotas;
 mod record_rules;
+mod revocation;
 mod shares;
 mod tokens;
 

@@ -294,9 +294,12 @@ fn large_bodies_of_unknown_length_all_complete() {
     let (_node, [greedy, _]) =
         two_users(&["--set", "limit.in.flight.bytes=4000000", "--set", "limit.body.bytes=1000000"]);
     let record = json!({"value": "x".repeat(800_000)});
-    for (media_type, body) in [("application/json", json!({"records": [record]})), ("application/x-ndjson", record)] {
+    for (path, media_type, body) in [
+        ("records", "application/json", json!({"records": [record]})),
+        ("records/stream", "application/x-ndjson", record),
+    ] {
         let chunked = format!("{:x}\r\n{body}\r\n0\r\n\r\n", body.to_string().len());
-        let request = Request::new("POST", "/v1/topics/t/records")
+        let request = Request::new("POST", &format!("/v1/topics/t/{path}"))
             .header("authorization", format!("Bearer {}", greedy.token))
             .header("content-type", media_type)
             .header("transfer-encoding", "chunked");

@@ -110,14 +110,16 @@ fn names_need_their_right() {
 #[test]
 fn a_token_reaches_only_the_transactions_of_its_scope() {
     let node = start();
-    let scope = json!({"scope": {"actions": ["write"], "topics": [{"name": "a"}]}});
+    let scope =
+        json!({"scope": {"actions": ["write"], "topics": [{"name": "a"}], "transactional_ids": [{"name": "p"}]}});
     let [page, renewed] = [(); 2].map(|()| node.admin.mint(&scope).unwrap());
     let backend = Long::written(&node.admin, &json!({})).by(&page);
     for problem in [backend.describe(), backend.step(1, &step("a", 1)), backend.commit(1), backend.abort()] {
         assert_eq!(problem["code"], "transaction-not-found");
     }
 
-    let own = Long::written(&page, &json!({}));
+    let epoch = post(&page, "/v1/transactional-ids/p", &json!(null))["epoch"].take();
+    let own = Long::written(&page, &json!({"transactional_id": "p", "epoch": epoch}));
     assert_eq!(listed(&page, ""), [own.id.as_str()]);
     assert_eq!(own.by(&renewed).commit(1)["state"], "committed");
 }

@@ -51,6 +51,15 @@ impl Moment {
     }
 }
 
+/// Bounds of the true time. They are equal unless a clock may be wrong.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TimeBounds {
+    /// The lower bound.
+    pub earliest: Timestamp,
+    /// The upper bound.
+    pub latest: Timestamp,
+}
+
 /// Both clocks. Records get the time of the wall clock. Leases and deadlines use the monotonic clock, so a jump of the
 /// wall clock does not end them.
 pub trait Clock: Send + Sync + fmt::Debug {
@@ -58,6 +67,15 @@ pub trait Clock: Send + Sync + fmt::Debug {
     fn wall(&self) -> Timestamp;
     /// The time since the clock was created. Never decreases.
     fn monotonic(&self) -> Duration;
+    /// What is known of the true time. Only what has expired at its `earliest` may be deleted.
+    fn bounds(&self) -> TimeBounds {
+        let wall = self.wall();
+        TimeBounds { earliest: wall, latest: wall }
+    }
+    /// The time up to which the age of a stored timestamp counts. It leaves out recent jumps of the clock.
+    fn time_for_ages(&self) -> Timestamp {
+        self.wall()
+    }
     /// The time on both clocks.
     fn moment(&self) -> Moment {
         Moment { wall: self.wall(), monotonic: self.monotonic() }

@@ -29,7 +29,8 @@ struct TransactionDetail {
     /// `open`, `committed` or `aborted`; `committing` or `aborting` until all partitions know the decision.
     #[schema(value_type = String)]
     state: TransactionState,
-    /// Why it is aborted: `requested`, `timeout`, `fenced`, `step_failed`, `administrator` or `coordinator_changed`.
+    /// Why it is aborted: `requested`, `timeout`, `fenced`, `step_failed`, `administrator`, `revoked` or
+    /// `coordinator_changed`.
     #[schema(nullable = false, value_type = Option<String>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<AbortReason>,

@@ -18,6 +18,7 @@ use tidegate_cluster::{Error, Gateway, LimitKind, Permits};
 use tidegate_listener::accept::ConnectionGuard;
 use tidegate_listener::stream::Stream;
 use tidegate_model::security::{AccessError, Direction, InFlight, RequestKind};
+use tidegate_types::acl::scoped::{Protocol, ScopeRule};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::closed::Closed;
@@ -297,6 +298,10 @@ impl<'c> Conversation<'c> {
         }
 
         let caller = &context.gateway;
+        // An error here closes the connection, so a stated refusal is left to the handler, which has an error code.
+        let rule = || ScopeRule::of(Protocol::Kafka, &format!("{:?}", request.key)).and(Some(ScopeRule::WithinScope));
+        caller.require_scope_rule(rule)?;
+
         // A large frame holds memory, so it must not wait without end.
         let deadline = (frame.uncounted == 0).then(|| Instant::now() + MEMORY_TIMEOUT);
         let in_flight = self.wait_for_quota(caller, request.key, deadline).await?;

@@ -25,7 +25,7 @@ use tokio::time::{Instant, sleep};
 use super::accounts::{self, AccountOptions};
 use super::download::{Download, offsets};
 use super::folder::Folder;
-use super::manifest::{Backup, GroupOffsets, Openness, PartitionBackup, QueueBackup, TopicBackup, partition_name};
+use super::manifest::{Backup, GroupOffsets, Openness, PartitionBackup, TopicBackup, partition_name};
 use super::retry::{RetryLimit, unless};
 use super::seal::Key;
 use super::selection::{brokers, matching};
@@ -64,7 +64,7 @@ struct Run<'r> {
     /// The offsets of groups by topic; `None` if they cannot be read.
     groups: Option<BTreeMap<String, GroupOffsets>>,
     /// `None` if they cannot be read.
-    queues: Option<BTreeMap<String, QueueBackup>>,
+    queues: Option<queues::Queues>,
     default_replicas: u16,
     /// What has failed without stopping the run.
     failures: Vec<Failure>,
@@ -191,8 +191,14 @@ impl Run<'_> {
         let is_copied = |name: &String| copied.iter().any(|it| it.topic == *name);
         self.download.backup.queues.retain(|name, _| queues.contains_key(name));
 
-        for (name, mut queue) in queues {
-            queue.settings.topics.iter_mut().for_each(|topics| topics.retain(exists));
+        for (name, queue) in queues {
+            let Some(mut queue) = queue else {
+                self.leave_out(format!(
+                    "the latest state of queue {name}, because the caller may not read it or its topics"
+                ));
+                continue;
+            };
+            queue.keep_deleted_topics(self.download.backup.queues.get(&name), exists);
             if !queue.topics().any(is_copied) {
                 continue;
             }

@@ -11,13 +11,13 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tidegate_client::backup::TopicHistory;
-use tidegate_client::queue::{QueuePosition, QueueSettings};
+use tidegate_client::queue::{QueueSettings, QueueSnapshot};
 use tidegate_transfer::checksum::Checksum;
 use tidegate_types::{Offset, TopicName};
 
 const FORMAT: &str = "tidegate-backup";
 /// The lower versions were those of development builds.
-const VERSION: u32 = 4;
+const VERSION: u32 = 5;
 
 /// The manifest with its version and hash.
 #[derive(Serialize, Deserialize)]
@@ -66,8 +66,11 @@ pub(super) struct QueueBackup {
     /// A queue of this name with another time was created later.
     pub(super) created_at: i64,
     pub(super) settings: QueueSettings,
-    /// Where it was before the ends of the partitions were fixed.
-    pub(super) positions: Vec<QueuePosition>,
+    /// Whether its dead letters and pushes had stopped, because their credential had ended.
+    pub(super) credential_ended: bool,
+    /// Its state before the ends of the partitions were fixed. Further snapshots are from earlier runs, and have as
+    /// sources only the topics that were deleted since.
+    pub(super) snapshots: Vec<QueueSnapshot>,
 }
 
 /// Whom a cluster has served.
@@ -332,8 +335,8 @@ mod tests {
     #[test]
     fn other_versions_are_refused() {
         let text = backup().to_text().unwrap();
-        for (version, says) in [(1, "development build"), (3, "development build"), (5, "has format version 5")] {
-            let other = text.replace("\"version\": 4", &format!("\"version\": {version}"));
+        for (version, says) in [(1, "development build"), (3, "development build"), (6, "has format version 6")] {
+            let other = text.replace("\"version\": 5", &format!("\"version\": {version}"));
             let error = Backup::read(&other).unwrap_err();
             assert!(error.contains(says), "{error}");
         }

@@ -64,6 +64,9 @@ pub(crate) enum BackupCommand {
         /// Restore the topic under this name
         #[arg(long = "as", value_name = "NAME", value_parser = topic_name::parse)]
         new_name: Option<String>,
+        /// Only run the checks, and print what would not be restored
+        #[arg(long)]
+        dry_run: bool,
         #[command(flatten)]
         accounts: AccountOptions,
     },
@@ -86,8 +89,8 @@ pub(crate) fn run(command: &BackupCommand, invocation: &Invocation) -> Result<()
         BackupCommand::Create { path, topics, accounts } => {
             invocation.block_on(create::run(invocation, path, topics, accounts))
         }
-        BackupCommand::Restore { path, topics, new_name, accounts } => {
-            invocation.block_on(restore::run(invocation, path, topics, new_name.as_deref(), accounts))
+        BackupCommand::Restore { path, topics, new_name, dry_run, accounts } => {
+            invocation.block_on(restore::run(invocation, path, topics, new_name.as_deref(), accounts, *dry_run))
         }
         BackupCommand::Verify { path, key_file } => verify::run(path, key_file.as_deref(), &invocation.output),
     }

@@ -1,11 +1,11 @@
-//! Queues in a backup: their settings, and which offsets they have not finished.
+//! Queues in a backup: their settings and their snapshots.
 //!
-//! A restored record has no failures and no lease. Its delay, expiry and priority are in its headers.
+//! A restore imports a snapshot while the topics are closed, so no worker or endpoint sees a queue without its state.
 
 use std::collections::BTreeMap;
 
-use tidegate_client::Client;
-use tidegate_client::queue::{OffsetRange, Queue, QueuePosition, QueueSeek, QueueSettings, QueueTotals};
+use tidegate_client::queue::{Queue, QueueSettings, QueueSnapshot, SnapshotSource};
+use tidegate_client::{Client, Error};
 use tidegate_transfer::failure::Failure;
 use tidegate_transfer::terminal::output::Output;
 use tidegate_types::ErrorCode;
@@ -13,22 +13,63 @@ use tidegate_types::ErrorCode;
 use super::manifest::{Backup, Openness, QueueBackup};
 use super::retry::{RetryLimit, unless};
 
-/// All queues that the caller may describe.
-pub(super) async fn read(client: &Client, retry: RetryLimit<'_>) -> Result<BTreeMap<String, QueueBackup>, Failure> {
-    let queues = retry.call(async || client.list_queues().await).await?;
-    let mut saved = BTreeMap::new();
-    for Queue { name, settings, created_at, .. } in queues {
-        let positions = retry.call(async || client.queue_positions(&name).await).await;
-        if let Some(positions) = unless(&[ErrorCode::QueueNotFound], positions)? {
-            saved.insert(name, QueueBackup { created_at, settings, positions });
+/// All queues that the caller may describe. Those that it may not read are `None`.
+pub(super) type Queues = BTreeMap<String, Option<QueueBackup>>;
+
+pub(super) async fn read(client: &Client, retry: RetryLimit<'_>) -> Result<Queues, Failure> {
+    let mut saved = Queues::new();
+    for Queue { name, settings, created_at, credential_ended, .. } in
+        retry.call(async || client.list_queues().await).await?
+    {
+        let snapshot =
+            unless(&[ErrorCode::Forbidden], transfer(retry, async || client.export_queue(&name).await).await);
+        if let Some(snapshot) = unless(&[ErrorCode::QueueNotFound], snapshot)? {
+            saved.insert(
+                name,
+                snapshot.map(|snapshot| QueueBackup {
+                    created_at,
+                    settings,
+                    credential_ended,
+                    snapshots: vec![snapshot],
+                }),
+            );
         }
     }
     Ok(saved)
 }
 
+/// Starts the transfer of a snapshot again if a failover has interrupted it.
+async fn transfer<T>(retry: RetryLimit<'_>, call: impl AsyncFn() -> Result<T, Error>) -> Result<T, Failure> {
+    const ATTEMPTS: usize = 5;
+    for _ in 1..ATTEMPTS {
+        if let Some(done) = unless(&[ErrorCode::SnapshotInterrupted], retry.call(&call).await)? {
+            return Ok(done);
+        }
+    }
+    retry.call(&call).await
+}
+
 impl QueueBackup {
     pub(super) fn topics(&self) -> impl Iterator<Item = &String> {
         self.settings.topics.iter().flatten()
+    }
+
+    fn sources(&self) -> impl Iterator<Item = &SnapshotSource> {
+        self.snapshots.iter().flat_map(|snapshot| &snapshot.sources)
+    }
+
+    /// The records of a deleted topic stay in a backup, so the queue's last state in it has to stay too.
+    pub(super) fn keep_deleted_topics(&mut self, earlier: Option<&Self>, exists: impl Fn(&String) -> bool) {
+        self.snapshots.iter_mut().for_each(|snapshot| snapshot.sources.retain(|source| exists(&source.topic)));
+        for snapshot in earlier.iter().filter(|it| it.created_at == self.created_at).flat_map(|it| &it.snapshots) {
+            let sources = Vec::from_iter(snapshot.sources.iter().filter(|source| !exists(&source.topic)).cloned());
+            if !sources.is_empty() {
+                self.snapshots.push(QueueSnapshot { sources, parts: snapshot.parts.clone() });
+            }
+        }
+
+        let has_state = |topic: &&String| self.sources().any(|source| source.topic == **topic);
+        self.settings.topics = Some(self.topics().filter(|topic| exists(topic) || has_state(topic)).cloned().collect());
     }
 
     /// Whether the node has shown only the origin of its endpoint.
@@ -43,46 +84,80 @@ pub(super) struct QueueRestore<'r> {
     pub(super) retry: RetryLimit<'r>,
     pub(super) output: &'r Output,
     pub(super) backup: &'r Backup,
-    /// The topics that are restored under their own names.
+    /// The topics that are restored under their own names, or have all their records already.
     pub(super) topics: Vec<&'r str>,
+    /// The topics that get records, by their names in the cluster.
+    pub(super) closed: Vec<&'r str>,
 }
 
-/// The queues that wait for their positions.
-pub(super) struct Reserved<'r> {
-    queues: Vec<(&'r String, &'r QueueBackup)>,
-    /// The first failure. It does not stop the other queues.
-    result: Result<(), Failure>,
+/// What a restore does with one queue.
+pub(super) struct QueuePlan<'r> {
+    name: &'r str,
+    saved: &'r QueueBackup,
+    /// The partitions that get their state from the backup.
+    sources: Vec<&'r SnapshotSource>,
+    /// The settings of a queue that is created. An existing one keeps its own.
+    settings: Option<QueueSettings>,
 }
 
 impl<'r> QueueRestore<'r> {
-    /// Creates the queues while their topics are closed, so that no worker creates one that begins elsewhere. They are
-    /// paused, and read nothing.
-    pub(super) async fn reserve(&self) -> Reserved<'r> {
-        let mut reserved = Reserved { queues: Vec::new(), result: Ok(()) };
-        for (name, saved) in &self.backup.queues {
-            if let Some(topic) = saved.topics().find(|topic| !self.has(topic)) {
-                self.leave_out(&format!("the queue {name}, because it reads the topic {topic}"));
-                continue;
-            }
-            match self.create(name, saved).await {
-                Ok(true) => reserved.queues.push((name, saved)),
-                Ok(false) => self.leave_out(&format!("the queue {name}, because one of that name is in use")),
-                Err(failure) => {
-                    self.leave_out(&format!("the queue {name}"));
-                    reserved.result = reserved.result.and(Err(failure));
+    /// Changes nothing, and warns of all that cannot be restored.
+    ///
+    /// # Errors
+    /// A name is taken, or a queue would deliver finished records again.
+    pub(super) async fn plan(&self) -> Result<Vec<QueuePlan<'r>>, Failure> {
+        let Self { client, retry, backup, .. } = *self;
+        let present = retry.call(async || client.list_queues().await).await?;
+        let mut plans = Vec::new();
+        for (name, saved) in &backup.queues {
+            match present.iter().find(|queue| queue.name == *name) {
+                Some(queue) if !self.is_unused(queue, saved).await? => {
+                    plans.extend(self.plan_existing(name, saved, queue))
                 }
+                _ if saved.topics().any(|topic| self.has(topic)) => plans.push(self.plan_new(name, saved).await?),
+                _ => {}
             }
         }
-        reserved
+
+        for queue in &present {
+            self.check_present(queue, plans.iter().find(|plan| plan.name == queue.name))?;
+        }
+        plans.iter().for_each(|plan| self.warn_of_missing_records(plan));
+        Ok(plans)
     }
 
-    /// Gives the queues their positions when their topics are open, and resumes them.
-    pub(super) async fn finish(&self, Reserved { queues, mut result }: Reserved<'_>) -> Result<(), Failure> {
-        for (name, saved) in queues {
-            let restored = self.position(name, saved).await;
-            result = result.and(restored.inspect_err(|_| self.leave_out(&format!("the positions of queue {name}"))));
+    /// The topics have to be closed, and have all their records. Returns the first refusal to create a queue, which is
+    /// no reason to keep the topics closed, because a later run can add the queue.
+    pub(super) async fn carry_out(&self, plans: &[QueuePlan<'_>]) -> Result<Option<Failure>, Failure> {
+        let Self { client, retry, output, .. } = *self;
+        let mut refusal = None;
+        for QueuePlan { name, saved, sources, settings } in plans {
+            if let Some(settings) = settings {
+                let paused = QueueSettings { paused: Some(true), ..settings.clone() };
+                match retry.call(async || client.ensure_queue(name, &paused).await).await {
+                    Err(Failure::Client(error)) if !error.is_retryable() => {
+                        self.leave_out(&format!(
+                            "the queue {name}; fix the cause, and run the command again before its workers start"
+                        ));
+                        refusal.get_or_insert(Failure::Client(error));
+                        continue;
+                    }
+                    created => _ = created?,
+                }
+            }
+
+            for QueueSnapshot { sources: all, parts } in &saved.snapshots {
+                let chosen = Vec::from_iter(all.iter().filter(|source| sources.contains(source)));
+                transfer(retry, async || client.import_queue(name, &chosen, parts).await).await?;
+            }
+
+            if settings.as_ref().is_some_and(|settings| settings.paused != Some(true)) {
+                let resumed = QueueSettings { paused: Some(false), ..QueueSettings::default() };
+                retry.call(async || client.alter_queue(name, &resumed).await).await?;
+            }
+            output.note(&format!("queue {name} is restored"));
         }
-        result
+        Ok(refusal)
     }
 
     fn has(&self, topic: &str) -> bool {
@@ -93,76 +168,135 @@ impl<'r> QueueRestore<'r> {
         self.output.warning(&format!("not restored: {what}"));
     }
 
-    /// Returns false if the name is in use.
-    async fn create(&self, name: &str, saved: &QueueBackup) -> Result<bool, Failure> {
-        let Self { client, retry, .. } = *self;
-        let present = retry.call(async || client.describe_queue(name).await).await;
-        if unless(&[ErrorCode::QueueNotFound], present)?.is_some_and(|queue| !is_unused(&queue, saved)) {
-            return Ok(false);
-        }
-        let paused = QueueSettings { paused: Some(true), ..saved.settings.clone() };
-        retry.call(async || client.ensure_queue(name, &paused).await).await.map(|_| true)
+    /// The restored partitions of a snapshot that a queue with these settings reads.
+    fn sources_for(&self, saved: &'r QueueBackup, settings: &QueueSettings) -> Vec<&'r SnapshotSource> {
+        let is_read = |source: &SnapshotSource| match source.dead_letters {
+            true => settings.dead_letter_topic.as_ref() == Some(&source.topic),
+            false => settings.topics.iter().flatten().any(|topic| *topic == source.topic),
+        };
+        saved.sources().filter(|source| self.has(&source.topic) && is_read(source)).collect()
     }
 
-    async fn position(&self, name: &str, saved: &QueueBackup) -> Result<(), Failure> {
-        let Self { client, retry, output, backup, .. } = *self;
-        let wanted = Vec::from_iter(saved.positions.iter().filter_map(|position| self.within_backup(position)));
-        let seek = QueueSeek::Positions(wanted.clone());
-        retry.call(async || client.seek_queue(name, &seek, None).await).await?;
-        self.name_deleted(name, &wanted).await?;
+    fn plan_existing(&self, name: &'r str, saved: &'r QueueBackup, present: &Queue) -> Option<QueuePlan<'r>> {
+        let settings = &present.settings;
+        let is_compatible = settings.order == saved.settings.order && settings.filter == saved.settings.filter;
+        let mut sources = self.sources_for(saved, settings);
+        sources.retain(|source| is_compatible && self.closed.contains(&source.topic.as_str()));
 
-        let QueueSettings { dead_letter_topic, push, runs_as, paused, .. } = &saved.settings;
-        let dead_letter_topic = dead_letter_topic.as_ref().filter(|topic| !topic.is_empty());
-        if let Some(topic) = dead_letter_topic.filter(|topic| !self.has(topic)) {
-            self.leave_out(&format!("the dead letters of queue {name}, because they are in the topic {topic}"));
-        }
-
-        if push.is_some() {
-            output.warning(&format!(
-                "queue {name} is paused, because a backup has no signing secret: give its endpoint the one of \
-                 `tidegate queue rotate-secret {name}`, and run `tidegate queue resume {name}`"
-            ));
-        } else if runs_as.is_none() && dead_letter_topic.is_some() && backup.access == Some(Openness::Closed) {
-            output.warning(&format!(
-                "queue {name} is paused, because the backup lacks its user: after `tidegate queue resume {name}` it \
-                 writes dead letters with your rights"
-            ));
-        } else {
-            let resumed = QueueSettings { paused: *paused, ..QueueSettings::default() };
-            retry.call(async || client.alter_queue(name, &resumed).await).await?;
-            output.note(&format!("queue {name} is restored"));
-        }
-        Ok(())
-    }
-
-    /// `None` for a partition that is not restored.
-    fn within_backup(&self, position: &QueuePosition) -> Option<QueuePosition> {
-        let topic = self.backup.topics.get(&position.topic).filter(|_| self.has(&position.topic))?;
-        let end = topic.partitions.get(position.partition as usize)?.end_offset;
-        let open = position.open.iter().filter(|range| range.start < end);
-        let open = open.map(|range| OffsetRange { start: range.start, end: range.end.min(end) }).collect();
-        Some(QueuePosition { next_offset: position.next_offset.min(end), open, ..position.clone() })
-    }
-
-    /// Names the unfinished records that the backup lacks.
-    async fn name_deleted(&self, name: &str, wanted: &[QueuePosition]) -> Result<(), Failure> {
-        let first = |position: &QueuePosition| position.open.first().map_or(position.next_offset, |range| range.start);
-        let present = self.retry.call(async || self.client.queue_positions(name).await).await?;
-        let present = BTreeMap::from_iter(present.iter().map(|it| ((&it.topic, it.partition), first(it))));
-
-        for position @ QueuePosition { topic, partition, .. } in wanted {
-            if let Some(kept) = present.get(&(topic, *partition)).filter(|kept| **kept > first(position)) {
+        for topic in saved.topics().filter(|topic| self.has(topic) && sources.iter().all(|it| it.topic != **topic)) {
+            if settings.topics.iter().flatten().any(|read| read == topic) {
+                self.output.note(&format!("queue {name} keeps its present state in topic {topic}"));
+            } else {
                 self.leave_out(&format!(
-                    "the open records of queue {name} before offset {kept} of {topic}-{partition}"
+                    "the jobs of queue {name} in topic {topic}, because the present queue does not read it"
                 ));
             }
         }
+        if let Some(topic) = settings.dead_letter_topic.as_ref().filter(|topic| !topic.is_empty())
+            && !sources.is_empty()
+            && !self.closed.contains(&topic.as_str())
+        {
+            self.leave_out(&format!(
+                "the dead letters of queue {name}, because {topic} stays as it is; discard those that are newer than \
+                 the backup, whose jobs are open again"
+            ));
+        }
+        (!sources.is_empty()).then_some(QueuePlan { name, saved, sources, settings: None })
+    }
+
+    async fn plan_new(&self, name: &'r str, saved: &'r QueueBackup) -> Result<QueuePlan<'r>, Failure> {
+        let group = self.retry.call(async || self.client.export_offsets(name).await).await;
+        if unless(&[ErrorCode::GroupNotFound], group)?.is_some() {
+            return Err(Failure::Local(format!("a group has the name of the queue {name}: delete that group first")));
+        }
+
+        let (topics, missing): (Vec<_>, Vec<_>) = saved.topics().cloned().partition(|topic| self.has(topic));
+        for topic in missing {
+            self.leave_out(&format!("the topic {topic} of queue {name}; the queue is created without it"));
+        }
+        let mut settings = QueueSettings { topics: Some(topics), ..saved.settings.clone() };
+        let sources = self.sources_for(saved, &settings);
+        for source in saved.sources().filter(|it| it.dead_letters && !sources.contains(it)) {
+            self.leave_out(&format!(
+                "the dead letters of queue {name}, because they are in the topic {}",
+                source.topic
+            ));
+        }
+
+        let has_dead_letters = settings.dead_letter_topic.as_ref().is_some_and(|topic| !topic.is_empty());
+        if let Some(user) = settings.runs_as.as_ref().filter(|_| settings.push.is_some()) {
+            self.leave_out(&format!(
+                "the credential of queue {name}: it pushes with all rights of {user}, also if its key was revoked, so \
+                 check its endpoint"
+            ));
+        }
+        let lacks_user = settings.runs_as.is_none() && self.backup.access == Some(Openness::Closed);
+        let reason = if settings.push.is_some() && saved.credential_ended {
+            Some("the credential that set up its pushes had ended: check its endpoint".to_owned())
+        } else if settings.push.is_some() {
+            Some(format!(
+                "a backup has no signing secret: give its endpoint the one of `tidegate queue rotate-secret {name}`"
+            ))
+        } else if has_dead_letters && (lacks_user || saved.credential_ended) {
+            Some("the backup has no valid user for its dead letters: check its runs_as".to_owned())
+        } else {
+            None
+        };
+        if let Some(reason) = reason {
+            self.output.warning(&format!(
+                "queue {name} stays paused, because {reason}, and run `tidegate queue resume {name}`"
+            ));
+            settings.paused = Some(true);
+        }
+        Ok(QueuePlan { name, saved, sources, settings: Some(settings) })
+    }
+
+    /// Checks a queue of the cluster against the topics and the groups that are restored.
+    fn check_present(&self, Queue { name, settings, .. }: &Queue, plan: Option<&QueuePlan<'_>>) -> Result<(), Failure> {
+        if self.topics.iter().any(|topic| self.backup.topics[*topic].groups.contains_key(name)) {
+            return Err(Failure::Local(format!("a queue has the name of the group {name}: delete that queue first")));
+        }
+
+        let gets_state = |topic: &String| plan.is_some_and(|plan| plan.sources.iter().any(|it| it.topic == *topic));
+        for topic in settings.topics.iter().flatten().filter(|it| self.closed.contains(&it.as_str()) && !gets_state(it))
+        {
+            let what = format!("the state of queue {name} in topic {topic}");
+            if settings.paused != Some(true) {
+                return Err(Failure::Local(format!(
+                    "the backup lacks {what}, so the queue would deliver all restored records, also finished ones: \
+                     run `tidegate queue pause {name}` first, and `tidegate queue seek` after the restore"
+                )));
+            }
+            self.leave_out(&format!("{what}; run `tidegate queue seek` before you resume the queue"));
+        }
         Ok(())
     }
-}
 
-/// Whether an interrupted restore may have left the queue: it is new and paused, and has ended no record.
-fn is_unused(queue: &Queue, saved: &QueueBackup) -> bool {
-    let is_idle = queue.status.as_ref().is_some_and(|it| it.totals == QueueTotals::default() && it.leased == 0);
-    queue.created_at != saved.created_at && queue.settings.paused == Some(true) && is_idle
+    fn warn_of_missing_records(&self, QueuePlan { name, sources, .. }: &QueuePlan<'_>) {
+        for SnapshotSource { topic, partition, first_unfinished_offset, .. } in sources {
+            let start = self.backup.topics[topic].partitions.get(*partition as usize).map_or(0, |it| it.start_offset);
+            if first_unfinished_offset.is_some_and(|first| first < start) {
+                self.leave_out(&format!(
+                    "the open records of queue {name} before offset {start} of {topic}-{partition}"
+                ));
+            }
+        }
+    }
+
+    /// Whether an interrupted restore may have left the queue: it is new and paused, and no worker has used it.
+    async fn is_unused(&self, queue: &Queue, saved: &QueueBackup) -> Result<bool, Failure> {
+        let as_created = QueueSettings {
+            topics: Some(saved.topics().filter(|topic| self.has(topic)).cloned().collect()),
+            runs_as: queue.settings.runs_as.clone(),
+            paused: Some(true),
+            ..saved.settings.clone()
+        };
+        if queue.created_at == saved.created_at || queue.settings != as_created {
+            return Ok(false);
+        }
+
+        // A list has no status if the coordinator is slow.
+        let status = self.retry.call(async || self.client.describe_queue(&queue.name).await).await?.status;
+        Ok(status.is_some_and(|it| it.totals.acknowledged == 0 && it.totals.lost == 0 && it.leased == 0))
+    }
 }

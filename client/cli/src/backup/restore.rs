@@ -1,7 +1,7 @@
 //! `backup restore`. Each step can be repeated, so the same command continues an interrupted restore.
 //!
 //! ```text
-//!   check all ─> close the topics ─> accounts, configs ─> records ─> groups, queues ─> open the topics ─> seek
+//!   check all ─> close the topics ─> accounts, configs ─> records ─> groups, queues ─> open the topics
 //! ```
 
 use std::collections::BTreeMap;
@@ -9,25 +9,30 @@ use std::path::Path;
 
 use serde::Serialize;
 use tidegate_client::backup::AccountExport;
-use tidegate_client::{Client, ClusterDescription, NewTopic, TopicDescription};
+use tidegate_client::{Client, ClusterDescription, NewTopic, TopicChange, TopicDescription};
 use tidegate_transfer::failure::Failure;
 use tidegate_transfer::record::progress::Progress;
 use tidegate_transfer::terminal::output::{Field, Output, styled_table};
 use tidegate_types::ErrorCode;
+use tidegate_types::topic_config::definition;
 
 use super::accounts::{self, AccountOptions};
 use super::folder::Folder;
 use super::groups::OffsetRestore;
 use super::manifest::{Backup, Openness, partition_name};
-use super::queues::{QueueRestore, Reserved};
+use super::queues::QueueRestore;
 use super::retry::{RetryLimit, unless};
 use super::selection::{brokers, matching};
 use super::upload::{Target, Upload};
 use super::{history, verify};
 use crate::invocation::Invocation;
 
+const DELETING_CONFIGS: [&str; 5] =
+    ["cleanup.policy", "delete.retention.ms", "queue.hold.ms", "retention.bytes", "retention.ms"];
 const NEVER_SAVED: &str =
     "a backup has no members of groups, producer names, idempotency keys, audit events or configs of nodes";
+
+type ConfigChange = BTreeMap<String, Option<String>>;
 
 /// The result for one topic.
 #[derive(Debug, Serialize)]
@@ -84,6 +89,7 @@ pub(super) async fn run(
     patterns: &[String],
     new_name: Option<&str>,
     options: &AccountOptions,
+    is_dry_run: bool,
 ) -> Result<(), Failure> {
     let output = &invocation.output;
     let folder = &Folder::existing(path)?;
@@ -111,16 +117,24 @@ pub(super) async fn run(
 
     let is_alone = is_whole && known.iter().all(|topic| topic.internal || names.contains(&topic.name));
     let topics = names.iter().map(String::as_str).filter(|name| new_name.is_none_or(|new| new == *name)).collect();
-    let queues = QueueRestore { client, retry, output, backup, topics };
-    let restored = run.carry_out(&mut plans, export.as_ref(), &queues, is_alone).await;
+    let closed = plans.iter().filter(|plan| plan.found != Found::All).map(|plan| plan.target.name).collect();
+    let queues = QueueRestore { client, retry, output, backup, topics, closed };
+    let queue_plans = queues.plan().await?;
+    let cluster_config = run.plan_cluster_config(is_alone).await?;
+    run.name_missing(&plans);
+    if is_dry_run {
+        output.note("nothing was changed, because of --dry-run");
+        return Ok(());
+    }
+
+    let restored = run.carry_out(&mut plans, export.as_ref(), &cluster_config, queues.carry_out(&queue_plans)).await;
     run.upload.progress.end();
     if restored.is_err() && plans.iter().any(|plan| plan.is_closed) {
         output.note("the restore is not complete, and its topics stay closed; the same command continues it");
     }
-    let (restored, reserved) = restored?;
+    let (restored, refusal) = restored?;
     show(&restored, output)?;
-    run.name_missing(&plans);
-    queues.finish(reserved).await
+    refusal.map_or(Ok(()), Err)
 }
 
 /// Reads all files, so that a damaged backup is refused before anything is written.
@@ -212,6 +226,12 @@ impl Run<'_> {
         let was_interrupted = present.iter().any(|(topic, _)| topic.restoring);
         for (topic, plan) in present {
             plan.found = self.compare(plan.target, &topic, was_interrupted).await?;
+            if plan.found != Found::All {
+                self.warn_of_settings(plan.target, Some(&topic));
+            }
+        }
+        for plan in plans.iter().filter(|plan| plan.found == Found::Nothing) {
+            self.warn_of_settings(plan.target, None);
         }
         Ok(plans)
     }
@@ -248,14 +268,13 @@ impl Run<'_> {
         })
     }
 
-    /// With `is_alone`, the cluster has no other topics than those of the backup.
-    async fn carry_out<'q>(
+    async fn carry_out(
         &mut self,
         plans: &mut [Plan<'_>],
         export: Option<&AccountExport>,
-        queues: &QueueRestore<'q>,
-        is_alone: bool,
-    ) -> Result<(Vec<Restored>, Reserved<'q>), Failure> {
+        cluster_config: &ConfigChange,
+        restore_queues: impl Future<Output = Result<Option<Failure>, Failure>>,
+    ) -> Result<(Vec<Restored>, Option<Failure>), Failure> {
         let Self { client, retry, output, .. } = *self;
         for plan in plans.iter_mut().filter(|plan| plan.found != Found::All) {
             self.close(plan).await?;
@@ -269,18 +288,20 @@ impl Run<'_> {
                 file.saved_at
             ));
         }
-        self.cluster_config(is_alone).await?;
+        if !cluster_config.is_empty() {
+            retry.call(async || client.alter_cluster_config(cluster_config).await).await?;
+        }
 
         let mut restored = Vec::with_capacity(plans.len());
         for plan in &*plans {
             restored.push(self.fill(plan).await?);
         }
-        let reserved = queues.reserve().await;
+        let refusal = restore_queues.await?;
         for plan in plans.iter().filter(|plan| plan.is_closed) {
             let history = history::of(plan.target.backup);
             retry.call(async || client.finish_restore(plan.target.name, &history).await).await?;
         }
-        Ok((restored, reserved))
+        Ok((restored, refusal))
     }
 
     /// Creates a topic if it is missing, and closes it for clients.
@@ -300,25 +321,42 @@ impl Run<'_> {
         if topic.topic_id != backup.topic_id {
             self.output.note(&format!("topic {name} has a new id, because another topic has that of the backup"));
         }
-        if let Some(replicas) = backup.replication_factor.filter(|replicas| *replicas != topic.replication_factor) {
-            self.leave_out(&format!(
-                "the replication factor {replicas} of topic {name}, which has {}",
-                topic.replication_factor
-            ));
-        }
-        for (key, value) in
-            backup.config.iter().filter(|(key, value)| topic.config.get(*key).is_none_or(|own| own.value != **value))
-        {
-            self.leave_out(&format!("{key}={value} of topic {name}, because the topic existed with another value"));
+
+        // The topic had the built-in defaults for what the backup lacks. This cluster's could delete its records.
+        let inherited =
+            topic.config.iter().filter(|(key, own)| own.source == "cluster" && !backup.config.contains_key(*key));
+        let deleting = inherited.filter(|(key, _)| DELETING_CONFIGS.contains(&key.as_str()));
+        let config = deleting.map(|(key, _)| (key.clone(), definition(key).map(|it| it.default.to_owned())));
+        let change = TopicChange { partitions: None, config: config.collect() };
+        if !change.config.is_empty() {
+            retry.call(async || client.alter_topic(name, &change).await).await?;
         }
         Ok(())
     }
 
-    /// Sets the configs that a new cluster has not set itself. They could delete the records of other topics.
-    async fn cluster_config(&self, is_alone: bool) -> Result<(), Failure> {
+    /// Warns of the settings that a topic will not get. `present` is the topic that has its name now.
+    fn warn_of_settings(&self, Target { name, backup, .. }: Target<'_>, present: Option<&TopicDescription>) {
+        if let Some(saved) = backup.replication_factor {
+            let possible = self.cluster.as_ref().map_or(saved, brokers).min(saved);
+            let actual = present.map_or(possible, |topic| topic.replication_factor);
+            if actual != saved {
+                self.leave_out(&format!("the replication factor {saved} of topic {name}, which has {actual}"));
+            }
+        }
+
+        for (key, value) in &backup.config {
+            if present.is_some_and(|topic| topic.config.get(key).is_none_or(|own| own.value != *value)) {
+                self.leave_out(&format!("{key}={value} of topic {name}, because the topic existed with another value"));
+            }
+        }
+    }
+
+    /// The configs that a new cluster has not set itself. They could delete the records of other topics, so it gets
+    /// them only with `is_alone`, which means that it has none.
+    async fn plan_cluster_config(&self, is_alone: bool) -> Result<ConfigChange, Failure> {
         let Self { client, retry, backup, .. } = *self;
         if backup.cluster_config.is_empty() {
-            return Ok(());
+            return Ok(ConfigChange::new());
         }
         let present = unless(&[ErrorCode::Forbidden], retry.call(async || client.cluster_config().await).await)?
             .unwrap_or_default();
@@ -332,10 +370,7 @@ impl Run<'_> {
                 _ => self.leave_out(&format!("{key}={value} of the cluster; `tidegate cluster config` can set it")),
             }
         }
-        if !change.is_empty() {
-            retry.call(async || client.alter_cluster_config(&change).await).await?;
-        }
-        Ok(())
+        Ok(change)
     }
 
     /// Writes the records of a topic, and then the offsets of its groups.

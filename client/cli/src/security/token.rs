@@ -1,7 +1,9 @@
 //! `token …`: creates, lists and revokes tokens.
 
 use serde_json::json;
-use tidegate_client::security::{CreatedToken, NamePattern, NewToken, Operation, Scope, TokenInfo, WriteRule};
+use tidegate_client::security::{
+    CreatedToken, NamePattern, NewToken, Operation, Revocation, Scope, TokenInfo, WriteRule,
+};
 use tidegate_transfer::failure::Failure;
 use tidegate_transfer::syntax::time::shown;
 use tidegate_transfer::terminal::output::{Field, Look, Output, styled_table};
@@ -152,11 +154,24 @@ pub(crate) fn run(command: &TokenCommand, invocation: &Invocation) -> Result<(),
                 output.list(&tokens, |token| safe(&token.id), |look| table(look, &tokens))
             }
             TokenCommand::Revoke { id } => {
-                invocation.client()?.revoke_token(id).await?;
+                warn_of_effects(&invocation.client()?.revoke_token(id).await?, output);
                 output.change(&json!({"id": id, "revoked": true}), &format!("token {id} is revoked"))
             }
         }
     }))
+}
+
+/// Names what has stopped together with a credential.
+pub(super) fn warn_of_effects(revocation: &Revocation, output: &Output) {
+    for queue in &revocation.stalled_queues {
+        output.warning(&format!(
+            "queue {} sends no pushes or dead letters until somebody sets them up again",
+            safe(queue)
+        ));
+    }
+    for id in revocation.aborted_transactions.iter().flatten() {
+        output.warning(&format!("the open transaction {} is aborted", safe(id)));
+    }
 }
 
 /// Writes the secret alone to standard output, so that `$(…)` gets it.

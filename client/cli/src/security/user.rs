@@ -135,7 +135,7 @@ pub(crate) fn run(command: &UserCommand, invocation: &Invocation) -> Result<(), 
                     );
                     return Err(Failure::Unconfirmed(plan));
                 }
-                invocation.watched(client.delete_user(user)).await?;
+                super::token::warn_of_effects(&invocation.watched(client.delete_user(user)).await?, output);
                 output.change(&found, &format!("user {user} is deleted"))
             }
         }

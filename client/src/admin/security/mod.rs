@@ -15,6 +15,6 @@ pub use acls::{
     PatternType, Permission, ResourceType,
 };
 pub use quotas::{Quota, Rate};
-pub use tokens::{BrowserSession, Caller, CreatedToken, NewToken, Scope, Ticket, TokenInfo, WriteRule};
+pub use tokens::{BrowserSession, Caller, CreatedToken, NewToken, Revocation, Scope, Ticket, TokenInfo, WriteRule};
 pub use usage::{ProducerName, Usage};
 pub use users::{FailedLogins, User, UserChange};

@@ -155,6 +155,15 @@ pub struct BrowserSession {
     pub set_cookie: Secret,
 }
 
+/// What has stopped together with a credential.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Revocation {
+    /// The queues whose pushes and dead letters wait until a caller sets them up again.
+    pub stalled_queues: Vec<String>,
+    /// The transactions that were open; `None` if a coordinator has not answered in time.
+    pub aborted_transactions: Option<Vec<String>>,
+}
+
 impl Client {
     /// Returns the caller.
     ///
@@ -197,12 +206,12 @@ impl Client {
     ///
     /// # Errors
     /// [`Error::Input`] if `id` is no id; a problem `token-not-found`; else as any call.
-    pub async fn revoke_token(&self, id: &str) -> Result<(), Error> {
+    pub async fn revoke_token(&self, id: &str) -> Result<Revocation, Error> {
         // A secret that is given by mistake must not get into a URL, which logs contain.
         if id.len() != 16 || !id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             return Err(Error::Input("a token's id has 16 hexadecimal digits; it is not the token itself".to_owned()));
         }
-        self.send(&Call::new(Method::DELETE, ["security", "tokens", id])).await.map(|_| ())
+        self.send(&Call::new(Method::DELETE, ["security", "tokens", id])).await?.json()
     }
 
     /// Creates a ticket for a path such as `/v1/topics/orders/stream`. It is valid once, for 30 s.

@@ -3,6 +3,7 @@
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
 
+use super::tokens::Revocation;
 use crate::auth::secret::Secret;
 use crate::client::Client;
 use crate::error::Error;
@@ -86,7 +87,7 @@ impl Client {
     ///
     /// # Errors
     /// A problem `user-not-found`; else as any call.
-    pub async fn delete_user(&self, name: &str) -> Result<(), Error> {
-        self.send(&Call::new(Method::DELETE, ["security", "users", name])).await.map(|_| ())
+    pub async fn delete_user(&self, name: &str) -> Result<Revocation, Error> {
+        self.send(&Call::new(Method::DELETE, ["security", "users", name])).await?.json()
     }
 }

@@ -107,8 +107,11 @@ impl Contacts {
         self.is_forked.load(Ordering::Relaxed)
     }
 
-    /// Returns whether the fork is news.
-    pub(super) fn note_fork(&self) -> bool {
-        !self.is_forked.swap(true, Ordering::Relaxed)
+    pub(super) fn note_fork(&self) {
+        if !self.is_forked.swap(true, Ordering::Relaxed) {
+            tracing::error!(
+                "the controller lacks metadata that this node has applied; this node keeps it, and serves no requests"
+            );
+        }
     }
 }

@@ -12,8 +12,8 @@
 //! leader.
 //!
 //! A voter that has restarted may be an older copy of itself. So an election that needs its vote first hears all
-//! voters, and waits some seconds for those that are still starting. If the copy is known to be old, it waits for them
-//! without a limit.
+//! voters, and waits some seconds for those that are still starting. If the copy is known to be old, or the others were
+//! away and cannot tell, it waits for them without a limit.
 //!
 //! No timer waits for a disk. While the disks delay a leader's heartbeats or their answers, it sends pulses.
 
@@ -38,7 +38,7 @@ use uuid::Uuid;
 
 use super::contacts::Heard;
 use super::network::{self, Network};
-use super::pre_votes::{PreVote, PreVoteCall, PreVoteReply, PreVotes, is_majority};
+use super::pre_votes::{PreVote, PreVoteCall, PreVoteReply, PreVotes, VoterView, is_majority};
 use super::pulses::send_pulses;
 use super::raft::{LogIdRecord, Member, TypeConfig};
 use super::raft_config::RaftTimeouts;
@@ -254,10 +254,14 @@ impl Elections {
 
     /// Holds the pre-vote.
     async fn may_campaign(&self, membership: &Membership<u64, Member>) -> bool {
+        if self.network.contacts.is_forked() {
+            return false;
+        }
+
         let me = self.network.me;
         let mut replies =
             self.call_voters(membership, async |voter| Some(self.weigh(voter.to, self.pre_vote(&voter).await?)));
-        let mut votes = PreVotes::default();
+        let mut votes = PreVotes::of(membership.get_joint_config().clone());
         loop {
             // The own stamp is read after each reply, which may know a later one than this node had before the call.
             votes.add(me.node_id.get(), Some(self.weigh(me, self.reply(true))));
@@ -380,6 +384,7 @@ impl Elections {
             restarted_ms: reply.restarted_ms,
             store_id: voter.store_id,
             stamps: reply.stamps,
+            view: reply.view,
         }
     }
 
@@ -396,7 +401,19 @@ impl Elections {
 
     fn reply(&self, granted: bool) -> PreVoteReply {
         let last = self.last_entry().map(LogIdRecord::from);
-        PreVoteReply { granted, last, restarted_ms: self.restarted_ms(), stamps: self.stamps.known() }
+        let VersionedImage { version, image } = self.published.borrow().clone();
+        let fenced = || image.nodes.values().filter(|node| node.state == NodeState::Fenced);
+        let view = VoterView {
+            is_starting: self.stamps.own().is_none(),
+            version,
+            offline: fenced().map(|node| node.node_id.get()).collect(),
+            registered: fenced()
+                .filter(|node| node.since == node.broker_epoch)
+                .map(|node| node.node_id.get())
+                .collect(),
+        };
+        let granted = granted && !self.network.contacts.is_forked();
+        PreVoteReply { granted, last, restarted_ms: self.restarted_ms(), stamps: self.stamps.known(), view }
     }
 
     fn publish(&self, leader: Option<NodeId>, metrics: &Metrics) {

@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::Controller;
 use super::confirmations::{Answer, Confirmations, Hashed};
+use super::forks::{Comparison, Registration};
 use super::messages::{ConfirmCall, ConfirmReply, Withdrawal};
 use crate::quorum::StampPace;
 
@@ -106,6 +107,8 @@ impl Controller {
         let others = membership.members.keys().filter(|node| **node != self.identity().node_id);
         let clients: Vec<_> = others.filter_map(|node| self.quorum.client(*node)).collect();
 
+        self.forks.lock().0.retain(|node, _| membership.members.contains_key(node));
+
         // A dead node is fenced before this time.
         let reply_timeout = image.controller_config.session_timeout * 3 / 2;
         let members: Vec<_> = clients.iter().map(|client| client.to).collect();
@@ -123,6 +126,11 @@ impl Controller {
             self.quorum.stamps().note(member.store_id, stamp);
         }
 
+        if let Some(reply) = &reply {
+            reply.time.into_iter().for_each(|time| self.clock.note_report(member.node_id, time, at.elapsed()));
+            self.compare_history(member.node_id, reply);
+        }
+
         let own = self.hash.lock().clone();
         let hashes_differ = |reply: &ConfirmReply| {
             Some(reply.hash.as_ref().filter(|_| reply.version == own.version)? != own.hash.as_ref()?)
@@ -131,6 +139,15 @@ impl Controller {
             if self.has_same_program(member.node_id) { reply.as_ref().and_then(hashes_differ) } else { Some(false) };
         let answer = reply.map(|reply| Answer { asked_at: at, version: reply.version });
         self.confirmations().add(member, answer, differs, Instant::now());
+    }
+
+    fn compare_history(&self, node: NodeId, reply: &ConfirmReply) {
+        let conflicts = reply.registration.is_some_and(|it| it.is_missing_in(&self.metadata(), node));
+        let mut forks = self.forks.lock();
+        forks.0.insert(node, Comparison { conflicts, is_forked: reply.is_forked });
+        if conflicts && forks.conflicts_with_majority(&self.quorum.membership().voters) {
+            self.quorum.note_fork();
+        }
     }
 
     /// Another release may encode the same metadata in other bytes.
@@ -180,6 +197,9 @@ impl Controller {
             lease_left,
             hash: hashed.hash.clone().filter(|_| hashed.version == version),
             stamp: self.quorum.stamps().own(),
+            time: Some(self.clock.own_bounds()),
+            registration: Registration::of(&image, self.identity().node_id),
+            is_forked: self.quorum.is_forked(),
         }
     }
 

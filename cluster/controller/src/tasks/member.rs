@@ -19,6 +19,7 @@ use tidegate_model::metadata::quorum::{MetadataQuorum as _, QuorumError};
 use tidegate_types::NodeId;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::forks::OWN_FORK;
 use super::messages::{Heartbeat, Introduction, JoinReply};
 use super::{Controller, MemberStatus, ReceivedReport};
 
@@ -71,7 +72,7 @@ impl Controller {
             .quorum
             .client(me.node_id)
             .is_some_and(|known| known.to == me && known.address.as_ref() == Some(&self.config.peer_address));
-        match leader.filter(|_| is_known && self.metadata().image.cluster_id.is_some()) {
+        match leader.filter(|_| is_known && !self.quorum.is_forked() && self.metadata().image.cluster_id.is_some()) {
             None => false,
             Some(leader) if leader == me.node_id => self.take_heartbeat(leader, heartbeat).is_ok(),
             Some(leader) => {
@@ -113,6 +114,10 @@ impl Controller {
     /// Asks all known addresses. Returns the node's status, unless it is accepted: then its next heartbeat will be
     /// answered.
     async fn join(self: &Arc<Self>) -> Result<Option<MemberStatus>, QuorumError> {
+        if self.quorum.is_forked() {
+            return Ok(Some(MemberStatus::Waiting(format!("metadata-differs: {OWN_FORK}"))));
+        }
+
         let me = self.introduction().await?;
         if self.quorum.check_leading().is_ok() {
             if let Some((cluster_id, secret)) = self.config.new_cluster {

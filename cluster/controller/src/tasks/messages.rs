@@ -4,8 +4,10 @@ use serde::{Deserialize, Serialize};
 use tidegate_cluster::peer::message::NodeIdentity;
 use tidegate_cluster::reports::NodeReport;
 use tidegate_model::metadata::version::Versions;
+use tidegate_types::time::TimeBounds;
 use tidegate_types::{ClusterId, NodeId};
 
+use super::forks::Registration;
 use crate::quorum::Stamp;
 
 /// What a node says about itself: the reply to `Hello`, and the body of `Join`.
@@ -82,6 +84,14 @@ pub(super) struct ConfirmReply {
     /// The last stamp that the node has saved in its store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) stamp: Option<Stamp>,
+    /// What the node's own clock says.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) time: Option<TimeBounds>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) registration: Option<Registration>,
+    /// Whether the node has changes that the controller lacks.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_forked: bool,
 }
 
 /// What the controller has done with an operator's change of the members.

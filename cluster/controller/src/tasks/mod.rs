@@ -16,6 +16,7 @@ mod balance;
 mod confirm;
 mod confirmations;
 mod duties;
+mod forks;
 mod grants;
 mod member;
 mod members;
@@ -31,6 +32,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
+use tidegate_cluster::SteadyClock;
 use tidegate_cluster::controller::{ControllerHandle, MemberChange};
 use tidegate_cluster::peer::client::{CallError, PeerClient};
 use tidegate_cluster::peer::message::{Kind, NodeIdentity, PeerError, PeerRequest, json, parse};
@@ -48,6 +50,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use self::confirmations::{Confirmations, Hashed};
+use self::forks::Forks;
 use self::grants::Grants;
 use self::messages::{Heartbeat, Introduction};
 use self::sessions::NodeSessions;
@@ -96,6 +99,8 @@ pub struct Controller {
     config: MemberConfig,
     quorum: Arc<RaftQuorum>,
     transport: Arc<WatchedTransport>,
+    clock: Arc<SteadyClock>,
+    forks: Mutex<Forks>,
     status: watch::Sender<MemberStatus>,
     /// When the controller has last answered a heartbeat of this node.
     answered_at: Mutex<Option<Instant>>,
@@ -124,11 +129,18 @@ struct ReceivedReport {
 
 impl Controller {
     /// Starts the tasks. `transport` must be the one that the quorum and the broker use.
-    pub fn start(config: MemberConfig, quorum: Arc<RaftQuorum>, transport: Arc<WatchedTransport>) -> Arc<Self> {
+    pub fn start(
+        config: MemberConfig,
+        quorum: Arc<RaftQuorum>,
+        transport: Arc<WatchedTransport>,
+        clock: Arc<SteadyClock>,
+    ) -> Arc<Self> {
         let controller = Arc::new(Self {
             config,
             quorum,
             transport,
+            clock,
+            forks: Mutex::default(),
             status: watch::Sender::new(MemberStatus::Waiting("the node looks for its cluster".to_owned())),
             answered_at: Mutex::default(),
             standing: Arc::new(Standing::new()),
@@ -303,7 +315,10 @@ impl ControllerHandle for Controller {
 
     fn why_metadata_differs(&self) -> Option<String> {
         if self.quorum.is_forked() {
-            return Some("the controller lacks changes of the metadata that this node has applied".to_owned());
+            return Some(forks::OWN_FORK.to_owned());
+        }
+        if let Some(reason) = self.forks.lock().describe() {
+            return Some(reason);
         }
         let nodes: BTreeSet<_> = self.confirmations().differing();
         (!nodes.is_empty()).then(|| format!("{} had other metadata at the same version", name_nodes(&nodes)))

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tidegate_model::error::Error;
 use tidegate_model::marker::Marker;
 use tidegate_model::metadata::image::MetadataImage;
+use tidegate_model::security::{Accounts, Credential};
 use tidegate_types::{
     BatchHeader, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerStamp, Record, Timestamp,
 };
@@ -119,8 +120,28 @@ pub struct InternalTopic {
 #[derive(Debug)]
 pub struct Step<R> {
     pub now: Instant,
+    /// The latest time that it can be. What is stored with it never looks older than it is.
     pub wall: Timestamp,
+    /// The earliest time that it can be, by which deadlines pass.
+    pub earliest: Timestamp,
+    /// As [`Clock::time_for_ages`](tidegate_types::Clock::time_for_ages).
+    pub time_for_ages: Timestamp,
+    /// The current accounts, with the version of their metadata.
+    pub accounts: Option<(Arc<Accounts>, u64)>,
     pub records: Vec<R>,
+}
+
+impl<R> Step<R> {
+    /// A step with a clock that is right, and without accounts.
+    pub fn new(now: Instant, wall: Timestamp) -> Self {
+        Self { now, wall, earliest: wall, time_for_ages: wall, accounts: None, records: Vec::new() }
+    }
+
+    /// Whether there is a credential, and it was revoked.
+    pub(crate) fn is_revoked(&self, credential: Option<&Credential>) -> bool {
+        let known = credential.zip(self.accounts.as_ref());
+        known.is_some_and(|(credential, (accounts, version))| credential.is_revoked(accounts, *version, self.earliest))
+    }
 }
 
 /// When a reply leaves, after its records are acknowledged.

@@ -248,7 +248,7 @@ impl GroupCoordinator {
     /// that a group has not read for that time.
     pub(super) fn expire_groups(&mut self, step: &mut Step) {
         let retention = i64::try_from(self.image.offsets_retention().as_millis()).unwrap_or(i64::MAX);
-        let latest = step.wall.millis().saturating_sub(retention);
+        let latest = step.time_for_ages.millis().saturating_sub(retention);
         // The last member that left has changed its group.
         let old =
             self.groups.iter().filter(|(_, group)| group.member_count() == 0 && group.changed_at.millis() <= latest);

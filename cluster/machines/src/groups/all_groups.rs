@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tidegate_model::error::MemberError;
 use tidegate_model::metadata::image::{MetadataImage, Topic};
+use tidegate_model::security::Credential;
 use tidegate_types::{GroupId, MemberId, Timestamp, TopicId, TopicName};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -41,6 +42,8 @@ pub struct GroupCoordinator {
     /// No time limit of a barrier ends before this time.
     pub(super) next_barrier_check: Option<Instant>,
     pub(super) waiting: Waiting,
+    /// The credentials that members have last presented to this coordinator. A revocation removes its members.
+    pub(super) credentials: BTreeMap<(GroupId, MemberId), Credential>,
 }
 
 /// How often sessions are checked at most. A node may have many thousands.
@@ -114,6 +117,9 @@ impl GroupCoordinator {
     /// Takes a new image of the topics: groups get new partitions, and offsets of deleted topics are removed.
     pub fn refresh(&mut self, image: Arc<MetadataImage>, step: &mut Step) {
         let old = std::mem::replace(&mut self.image, image);
+        if !self.image.accounts.revision.is(&old.accounts.revision) {
+            self.remove_revoked(step);
+        }
         if self.image.has_topics_of(&old) {
             return;
         }
@@ -141,6 +147,7 @@ impl GroupCoordinator {
         self.expire_members(step);
         self.expire_barriers(step);
         if self.next_cleaning.is_some_and(|at| at <= step.now) {
+            self.remove_revoked(step);
             self.expire_groups(step);
             self.next_cleaning = Some(step.now + CLEANING_INTERVAL);
         }

@@ -8,6 +8,7 @@ use tidegate_model::error::{Error, MemberError};
 use tidegate_model::log_state::{LogStates, PartitionRef};
 use tidegate_model::marker::Marker;
 use tidegate_model::passes::TransactionPass;
+use tidegate_model::security::Credential;
 use tidegate_model::security::principal::Principal;
 use tidegate_types::{GroupId, MemberId, Offset, PartitionIndex, ProducerEpoch, TopicId, TopicName, TopicPartition};
 
@@ -39,6 +40,7 @@ pub enum GroupCall {
         subscription: GroupSubscription,
         starts: Vec<(Position, TopicName)>,
         takes_over: bool,
+        credential: Option<Box<Credential>>,
         /// The user; `None` without accounts.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         caller: Option<Principal>,
@@ -110,6 +112,7 @@ pub enum GroupCall {
     Kafka {
         group: GroupId,
         call: Box<KafkaCall>,
+        credential: Option<Credential>,
         caller: Option<Principal>,
     },
     #[serde(skip)]
@@ -165,16 +168,16 @@ impl GroupCoordinator {
     pub(super) fn decide(&mut self, step: &mut Step, call: GroupCall) -> Result<GroupReply, Error> {
         Ok(match call {
             GroupCall::Prepare { group, .. } => GroupReply::Prepared(self.known_topics(&group)),
-            GroupCall::Join { group, member, presented, subscription, starts, takes_over, caller } => {
+            GroupCall::Join { group, member, presented, subscription, starts, takes_over, caller, credential } => {
                 let offsets = starts.iter().map(|(start, topic)| (topic, start.partition, "")).collect();
                 let addition = Addition { caller, member: Some((&member, &subscription)), offsets };
                 self.with_room(step, &group, &addition, |groups, step| {
                     if takes_over && presented.is_none() {
                         groups.take_over(step, (&group, &member), &subscription)?;
                     }
-                    Ok(GroupReply::Member(
-                        groups.join(step, (&group, &member), presented, &subscription, &starts)?.into(),
-                    ))
+                    let state = groups.join(step, (&group, &member), presented, &subscription, &starts)?;
+                    groups.note_credential(&group, member.clone(), credential.map(|it| *it));
+                    Ok(GroupReply::Member(state.into()))
                 })?
             }
             GroupCall::Call { group, member, progress, wait } => {
@@ -217,8 +220,13 @@ impl GroupCoordinator {
             GroupCall::DeleteOffsets { group, topic } => {
                 self.delete_offsets(step, &group, &topic).map(|()| GroupReply::Done)?
             }
-            GroupCall::Kafka { group, call, caller } => {
-                GroupReply::Kafka(self.decide_kafka(step, &group, *call, caller)?)
+            GroupCall::Kafka { group, call, caller, credential } => {
+                let member = call.member();
+                let reply = self.decide_kafka(step, &group, *call, caller)?;
+                if let Some(member) = member {
+                    self.note_credential(&group, member, credential);
+                }
+                GroupReply::Kafka(reply)
             }
             GroupCall::ListForKafka => GroupReply::ListedForKafka(self.list_for_kafka()),
             GroupCall::List => GroupReply::Listed(self.list()),

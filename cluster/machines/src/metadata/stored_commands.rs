@@ -178,20 +178,22 @@ fn commands_of_histories_keep_their_bytes() {
     }
 }
 
+pub(super) const PUT_QUEUE: &str = concat!(
+    r#"{"put_queue":{"id":1,"name":"q","revision":2,"created_at":3,"owner":"User:a","#,
+    r#""runs_as":{"credential":{"principal":"User:b","token":null,"password":null,"user_since":1,"#,
+    r#""removed_at":null,"version":2},"expires_at":3,"scope":null,"groups":["Group:c"],"host":"127.0.0.1"},"#,
+    r#""starts":{"00000000-0000-0000-0000-000000000004":[{"offset":5,"epoch":6}]},"#,
+    r#""settings":{"topics":["t"],"filter":"true","lease_ms":100,"dead_letter_topic":"d","#,
+    r#""rules":{"order":"key","max_deliveries":7,"backoff":{"first_ms":8,"factor":1.5,"max_ms":9},"#,
+    r#""on_expiry":"dead_letter","is_paused":true},"#,
+    r#""push":{"url":"https://h","concurrency":1,"max_records":1,"timeout_ms":100,"format":"raw"}},"#,
+    r#""signing_keys":[{"bytes":[7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7],"ends_at":10}],"#,
+    r#""earlier_dead_letter_topics":["00000000-0000-0000-0000-00000000000b"]}}"#,
+);
+
 /// The stored form of the commands for queues does not change.
 #[test]
 fn commands_of_queues_keep_their_bytes() {
-    let put = concat!(
-        r#"{"put_queue":{"id":1,"name":"q","revision":2,"created_at":3,"owner":"User:a","#,
-        r#""runs_as":{"principal":"User:b","groups":["Group:c"],"host":"127.0.0.1"},"#,
-        r#""starts":{"00000000-0000-0000-0000-000000000004":[{"offset":5,"epoch":6}]},"#,
-        r#""settings":{"topics":["t"],"filter":"true","lease_ms":100,"dead_letter_topic":"d","#,
-        r#""rules":{"order":"key","max_deliveries":7,"backoff":{"first_ms":8,"factor":1.5,"max_ms":9},"#,
-        r#""on_expiry":"dead_letter","is_paused":true},"#,
-        r#""push":{"url":"https://h","concurrency":1,"max_records":1,"timeout_ms":100,"format":"raw"}},"#,
-        r#""signing_keys":[{"bytes":[7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7],"ends_at":10}],"#,
-        r#""earlier_dead_letter_topics":["00000000-0000-0000-0000-00000000000b"]}}"#,
-    );
-    assert_keeps_bytes(put);
+    assert_keeps_bytes(PUT_QUEUE);
     assert_keeps_bytes(r#"{"delete_queue":{"id":1}}"#);
 }

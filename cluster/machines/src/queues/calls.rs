@@ -14,7 +14,11 @@ use tidegate_model::queues::{Address, Counts, End, Loss, SourceIndex, Totals};
 use tidegate_model::queues::{DeadLetter, Outcome, Receipt, Verdict};
 use tidegate_model::queues::{DeadLetterChoice, Scan};
 use tidegate_model::queues::{OpenRecord, RecordState};
+use tidegate_model::security::Credential;
 use tidegate_types::{LeaderEpoch, MemberId, Offset, PartitionIndex, ProducerEpoch, Timestamp, TopicId, TopicName};
+
+/// What the scanner reports while the state of its queue must not grow.
+pub const NO_MEMORY: &str = "the queues of the node, or of its owner, take all their memory";
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -64,6 +68,9 @@ pub enum QueueCall {
     Seek {
         positions: Vec<Position>,
     },
+    Export(PartId),
+    /// Returns [`Reply::Done`].
+    Import(ImportedPart),
     /// Redrives or discards dead letters. `log` is that of their partition.
     Choose {
         of: PartitionRef,
@@ -109,6 +116,7 @@ pub enum Reply {
     },
     Needed(Vec<(PartitionRef, Offset)>),
     Unfinished(Vec<Position>),
+    Export(ExportedPart),
     /// The number of the dead letters that have had no choice before.
     Choose(u64),
     Heartbeat(Membership),
@@ -131,6 +139,8 @@ pub struct Settlement {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Ask {
     pub holder: Box<str>,
+    /// Its revocation ends the lease.
+    pub credential: Option<Credential>,
     pub request: u128,
     pub max_records: usize,
     pub per_key: usize,
@@ -169,6 +179,51 @@ pub struct Position {
     pub next: Start,
     /// The earlier offsets that are not finished, ascending.
     pub open: Vec<Range<Offset>>,
+}
+
+/// A part of a snapshot on its way to or from a client.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct PartId {
+    /// The same for all parts of one export or import.
+    pub transfer: u64,
+    pub index: usize,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ExportedPart {
+    pub id: PartId,
+    /// The number of parts.
+    pub count: usize,
+    /// Only the first part has them.
+    pub sources: Vec<SnapshotSource>,
+    pub data: String,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct SnapshotSource {
+    pub index: SourceIndex,
+    pub of: PartitionRef,
+    pub has_dead_letters: bool,
+    /// The lowest offset that is open or unread.
+    pub first_needed: Option<Offset>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ImportedPart {
+    pub id: PartId,
+    pub sources: Vec<ImportedSource>,
+    pub data: String,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ImportedSource {
+    /// Its index in the snapshot.
+    pub index: SourceIndex,
+    pub of: PartitionRef,
+    pub has_dead_letters: bool,
+    /// The offsets and the leader epoch of its log.
+    pub offsets: Range<Offset>,
+    pub epoch: LeaderEpoch,
 }
 
 /// What the scanner has found in the logs. It is applied in the order of the fields.

@@ -15,17 +15,19 @@ use tidegate_model::queues::{Counts, Receive, SourceIndex};
 pub(crate) use tidegate_model::queues::{Limit, Now, Queue};
 pub(crate) use tidegate_model::queues::{Outcome, Receipt, Verdict};
 pub(crate) use tidegate_model::queues::{RecordState, SORTED_RECORDS_MAX};
+use tidegate_model::security::Credential;
 use tidegate_types::Offset;
 use tokio::sync::oneshot;
 
 use super::calls::{
-    Ask, Burials, Description, Findings, LossReport, PlannedSource, Position, PushStatus, QueueCall, Reply, ScanPlan,
-    Settlement, Stall, StallCause, Summary, Worked,
+    Ask, Burials, Description, Findings, LossReport, NO_MEMORY, PlannedSource, Position, PushStatus, QueueCall, Reply,
+    ScanPlan, Settlement, Stall, StallCause, Summary, Worked,
 };
 use super::log::LogRecord;
 use super::members::Members;
-use super::sources::Sources;
-use crate::coordinator::Answer;
+use super::snapshots::Snapshots;
+use super::sources::{Source, Sources};
+use crate::coordinator::{Answer, Step};
 
 /// The receives that wait for one queue.
 const WORKERS_MAX: usize = 10_000;
@@ -45,6 +47,7 @@ pub(super) struct Hosted {
     pub(super) definition: Arc<QueueDefinition>,
     pub(super) queue: Queue,
     sources: Sources,
+    snapshots: Snapshots,
     /// Changes whenever the scanner's plan may be wrong.
     generation: u64,
     workers: VecDeque<Worker>,
@@ -54,6 +57,8 @@ pub(super) struct Hosted {
     outbox: Vec<Letter>,
     /// The deliveries whose worker had left.
     abandoned: Vec<Receipt>,
+    /// The credentials of the leases that this coordinator has granted.
+    credentials: BTreeMap<u64, Credential>,
     members: Members,
     errors: BTreeMap<StallCause, String>,
     push: Option<PushStatus>,
@@ -92,12 +97,14 @@ impl Hosted {
             definition,
             queue,
             sources: Sources::default(),
+            snapshots: Snapshots::default(),
             generation,
             workers: VecDeque::new(),
             scanner: None,
             undertaker: None,
             outbox: Vec::new(),
             abandoned: Vec::new(),
+            credentials: BTreeMap::new(),
             members: Members::default(),
             errors: BTreeMap::new(),
             push: None,
@@ -139,6 +146,8 @@ impl Hosted {
         match call {
             // It sorts them, which takes ten times as long.
             QueueCall::Unfinished { .. } => 10 * (lanes_and_timers + waiting).min(SORTED_RECORDS_MAX),
+            QueueCall::Export(part) if part.index == 0 => 10 * lanes_and_timers + waiting,
+            QueueCall::Import(part) if part.id.index == 0 => part.sources.len() * lanes_and_timers,
             QueueCall::Describe | QueueCall::Peek { .. } => lanes_and_timers,
             _ => 0,
         }
@@ -175,6 +184,14 @@ impl Hosted {
                 Reply::Needed(named.collect())
             }
             QueueCall::Unfinished { most } => Reply::Unfinished(self.positions(most)),
+            QueueCall::Export(id) => Reply::Export(self.snapshots.export(&self.queue, &self.sources, id)?),
+            QueueCall::Import(_) if self.errors.get(&StallCause::Scan).is_some_and(|detail| detail == NO_MEMORY) => {
+                return Err(Error::Overloaded { what: "the state of the queues of the node" });
+            }
+            QueueCall::Import(part) => {
+                self.replan();
+                self.snapshots.import(&mut self.queue, &self.sources, part).map(|()| Reply::Done)?
+            }
             QueueCall::Seek { positions } => self.seek(positions).map(|()| Reply::Done)?,
             QueueCall::Choose { of, log, offsets, choice } => Reply::Choose(self.choose(&of, &log, &offsets, choice)?),
             QueueCall::Heartbeat(beat) => {
@@ -247,7 +264,7 @@ impl Hosted {
         let may_use = |index| {
             self.sources.active.get(&index).is_some_and(|source| {
                 let asked = worker.ask.partitions.as_ref().filter(|_| !source.has_dead_letters);
-                source.has_leader && asked.is_none_or(|asked| asked.contains(&(source.of.id, source.of.partition)))
+                source.is_readable() && asked.is_none_or(|asked| asked.contains(&(source.of.id, source.of.partition)))
             })
         };
         let receive = Receive { holder, request: Some(request), max_records, per_key, lease_ms, isolates_failures };
@@ -256,6 +273,7 @@ impl Hosted {
             return Some(worker);
         }
 
+        self.credentials.extend(worker.ask.credential.map(|credential| (grant[0].receipt.lease, credential)));
         let sources = self.sources.references(&self.queue, grant.iter().map(|it| it.receipt.address.source));
         let reply = Reply::Work(Worked { outcomes: worker.outcomes, grant, sources });
         self.outbox.push(Letter { sender: worker.sender, reply });
@@ -303,7 +321,7 @@ impl Hosted {
     }
 
     fn plan_of(&self, indexes: impl IntoIterator<Item = SourceIndex>, is_partial: bool) -> ScanPlan {
-        let is_online = |index: &SourceIndex| self.sources.active.get(index).is_some_and(|source| source.has_leader);
+        let is_online = |index: &SourceIndex| self.sources.active.get(index).is_some_and(Source::is_readable);
         let online = indexes.into_iter().filter(|index| is_online(index) && !self.queue.rules.is_paused);
         let sources = online.filter_map(|index| {
             let source = self.sources.reference(&self.queue, index)?;
@@ -311,7 +329,7 @@ impl Hosted {
             Some(PlannedSource { index, source, known_end, wanted: self.queue.wanted(index) })
         });
 
-        let memory = self.queue.state().memory() + self.sources.active.len() * SOURCE_BYTES;
+        let memory = self.queue.state().memory() + self.snapshots.memory() + self.sources.active.len() * SOURCE_BYTES;
         ScanPlan { generation: self.generation, sources: sources.collect(), is_partial, memory }
     }
 
@@ -321,10 +339,12 @@ impl Hosted {
 
     /// `None` if no dead letter can be written now.
     fn burials(&self, from: u64) -> Option<Burials> {
-        let has_leader = |index| self.sources.active.get(&index).is_some_and(|source| source.has_leader);
+        // A restore leaves a queue paused if an operator has to check its user.
+        let is_readable =
+            |index| !self.queue.rules.is_paused && self.sources.active.get(&index).is_some_and(Source::is_readable);
         // A letter that cannot be written must not keep the later ones waiting.
         let in_turn = self.queue.dead_letters(from..).chain(self.queue.dead_letters(..from));
-        let letters = Vec::from_iter(in_turn.filter(|letter| has_leader(letter.address.source)).take(LETTERS_MAX));
+        let letters = Vec::from_iter(in_turn.filter(|letter| is_readable(letter.address.source)).take(LETTERS_MAX));
 
         let losses = Vec::from_iter(self.queue.losses().take(LETTERS_MAX).map(|(source, id, loss)| {
             let known = self.sources.active.get(&source).or_else(|| self.sources.retired.get(&source));
@@ -396,9 +416,13 @@ impl Hosted {
         let state = self.queue.state();
         let limits = self.queue.stalls().map(|limit| Stall { cause: StallCause::Limit, detail: explain(limit).into() });
         let errors = self.errors.iter().map(|(cause, detail)| Stall { cause: *cause, detail: detail.clone() });
-        let offline = self.sources.active.values().find(|source| !source.has_leader).map(|source| Stall {
+        let offline = self.sources.active.values().find(|source| !source.is_readable()).map(|source| Stall {
             cause: StallCause::Scan,
-            detail: format!("the partition {} has no leader", source.of.name()),
+            detail: format!(
+                "the partition {} {}",
+                source.of.name(),
+                if source.is_restoring { "is being restored" } else { "has no leader" }
+            ),
         });
         Summary {
             id: self.definition.id,
@@ -414,7 +438,7 @@ impl Hosted {
     }
 
     /// Ends what has reached its time.
-    pub(super) fn expire(&mut self) {
+    pub(super) fn expire(&mut self, step: &Step<LogRecord>) {
         let now = self.queue.now.instant;
         self.queue.end_leases();
         self.queue.wake();
@@ -423,7 +447,20 @@ impl Hosted {
             self.workers.retain(|worker| !worker.sender.is_closed());
             self.queue.expire_records();
             self.members.expire(now);
+            self.release_revoked(step);
+            self.snapshots.expire(now);
         }
+    }
+
+    fn release_revoked(&mut self, step: &Step<LogRecord>) {
+        self.credentials.retain(|&lease, credential| {
+            if step.is_revoked(Some(credential)) {
+                for address in Vec::from_iter(self.queue.state().leased(lease)) {
+                    self.queue.settle(Receipt { address, lease }, Verdict::Release, None);
+                }
+            }
+            self.queue.state().leased(lease).next().is_some()
+        });
     }
 
     /// Ends a step: serves those who wait.

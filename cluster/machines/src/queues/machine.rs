@@ -223,7 +223,7 @@ impl QueueCoordinator {
     fn expire_overdue(&mut self, by: Duration, step: &Step) {
         let due = self.queues.iter().filter(|(_, hosted)| hosted.next_check + by <= step.now.into_std());
         for id in Vec::from_iter(due.map(|(id, _)| *id)) {
-            self.touch(id, step).into_iter().for_each(Hosted::expire);
+            self.touch(id, step).into_iter().for_each(|hosted| hosted.expire(step));
         }
     }
 
@@ -314,7 +314,7 @@ impl QueueCoordinator {
 }
 
 fn now_of(step: &Step) -> Now {
-    Now { instant: step.now.into_std(), wall: step.wall }
+    Now { instant: step.now.into_std(), wall: step.earliest }
 }
 
 fn summary_of_broken(id: QueueId, error: InvalidEvent) -> Summary {

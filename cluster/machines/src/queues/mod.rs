@@ -24,6 +24,7 @@ mod log;
 mod looks;
 mod machine;
 mod members;
+mod snapshots;
 mod sources;
 
 pub use self::machine::{QUEUES_TOPIC, QueueCoordinator, Trim};

@@ -26,6 +26,14 @@ pub(super) struct Source {
     pub(super) of: PartitionRef,
     pub(super) has_dead_letters: bool,
     pub(super) has_leader: bool,
+    pub(super) is_restoring: bool,
+}
+
+impl Source {
+    /// Whether its records may be scanned and delivered. During a restore, the queue may still lack their state.
+    pub(super) fn is_readable(&self) -> bool {
+        self.has_leader && !self.is_restoring
+    }
 }
 
 impl Sources {
@@ -46,7 +54,15 @@ impl Sources {
                 let id = SourceId { topic: topic.id, partition, has_dead_letters };
                 let index = begin(queue, id, left.remove(&id), start_of(definition, id));
                 let of = PartitionRef::new(topic, partition);
-                self.active.insert(index, Source { of, has_dead_letters, has_leader: state.leader.is_some() });
+                self.active.insert(
+                    index,
+                    Source {
+                        of,
+                        has_dead_letters,
+                        has_leader: state.leader.is_some(),
+                        is_restoring: topic.history.is_restoring,
+                    },
+                );
             }
         }
 

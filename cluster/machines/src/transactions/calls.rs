@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tidegate_model::error::AbortReason;
 use tidegate_model::log_state::PartitionRef;
+use tidegate_model::security::Credential;
 use tidegate_model::security::principal::Principal;
 use tidegate_types::producer_id::sequence_after;
 use tidegate_types::topic_config::Durability;
@@ -82,7 +83,12 @@ pub enum KafkaCall {
     /// Fences the earlier holders of the name. A holder that recovers from an error has `presented`.
     Init { owner: Option<Principal>, timeout: Duration, presented: Option<ProducerEpoch> },
     /// Comes before the first batch in these partitions, and begins a transaction if none is open.
-    Add { producer: ProducerEpoch, partitions: Vec<PartitionRef>, group: Option<GroupId> },
+    Add {
+        producer: ProducerEpoch,
+        partitions: Vec<PartitionRef>,
+        group: Option<GroupId>,
+        credential: Option<Credential>,
+    },
     /// Checks that the open transaction has these partitions.
     Verify { producer: ProducerEpoch, partitions: Vec<PartitionRef> },
     /// A client that keeps its epoch gets `Seal`, unless `sealed` is the result of the latest one.
@@ -186,6 +192,7 @@ pub struct Access {
     pub caller: Option<Principal>,
     /// A hash of the scope of its token. Ids can be guessed, so it reaches only what was begun with the same scope.
     pub scope: Option<i64>,
+    pub credential: Option<Credential>,
     /// Whether it also reaches the transactions of others.
     pub reaches_all: bool,
 }
@@ -267,6 +274,8 @@ pub struct Written {
 /// A transaction that is decided.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Ended {
+    /// As [`Access::scope`].
+    pub scope: Option<i64>,
     pub id: TransactionId,
     pub owner: Option<Principal>,
     pub name: Option<TransactionalId>,
@@ -315,6 +324,8 @@ pub enum TransactionState {
 /// A transaction, for its caller and for administrators.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransactionDescription {
+    /// While it is open, the credential whose revocation aborts it.
+    pub credential: Option<Credential>,
     /// Its id, which has the time of its begin.
     pub id: TransactionId,
     /// Its state.

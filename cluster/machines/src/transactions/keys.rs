@@ -59,6 +59,7 @@ impl Keys {
         let Commit { content, begun_at, producer_id, epoch, is_visible, durability, .. } = *self.commits.get(&key)?;
         let producer = ProducerEpoch { id: producer_id, epoch };
         Some(Ended {
+            scope: None,
             id: TransactionId { begun_at, producer, is_single_request: true },
             owner: None,
             name: None,

@@ -10,6 +10,8 @@
 //! | 10,002 | the transaction: i16 epoch, user, i8 reason of the abort (−1 for none), i32 steps, i8 flags |
 //! | 10,003 | for each partition: the id of its topic, i64 first offset and i64 end of the records (−1 for none) |
 //! | 10,004 | i64 and i16: the id and epoch that a client has given up for these |
+//! | 10,005 | i64: the hash of the scope with which the transaction began |
+//! | 10,006 | the credential of an open transaction, as JSON |
 
 use std::time::Duration;
 
@@ -44,6 +46,8 @@ const HOLDER_TAG: usize = 10_001;
 const TRANSACTION_TAG: usize = 10_002;
 const PARTITIONS_TAG: usize = 10_003;
 const REPLACED_TAG: usize = 10_004;
+const SCOPE_TAG: usize = 10_005;
+const CREDENTIAL_TAG: usize = 10_006;
 
 const SINGLE_REQUEST_FLAG: i8 = 1;
 const UNSYNCED_FLAG: i8 = 2;
@@ -147,6 +151,12 @@ fn encode_tags(producer: &Producer, stored: ProducerEpoch) -> Vec<(usize, Vec<u8
             field.compact_string(Some(&transaction.results));
         });
     }
+    if let Some(scope) = transaction.scope {
+        add(SCOPE_TAG, &|field| field.i64(scope));
+    }
+    if let Some(credential) = &transaction.credential {
+        add(CREDENTIAL_TAG, &|field| field.compact_string(serde_json::to_string(credential).ok().as_deref()));
+    }
     add(TRANSACTION_TAG, &|field| {
         let reason = (0..).zip(AbortReason::ALL).find(|(_, reason)| transaction.reason == Some(*reason));
         field.i16(transaction.id.producer.epoch);
@@ -232,6 +242,11 @@ fn decode_tag(
         NEXT_ID_TAG => producer.current = ProducerEpoch { id: field.i64()?, epoch: 0 },
         CLIENT_VERSION_TAG => transaction.keeps_epoch = field.i16()? < 2,
         REPLACED_TAG => producer.replaced = Some(ProducerEpoch { id: field.i64()?, epoch: field.i16()? }),
+        SCOPE_TAG => transaction.scope = Some(field.i64()?),
+        CREDENTIAL_TAG => {
+            let text = field.compact_string()?.unwrap_or_default();
+            transaction.credential = Some(serde_json::from_str(text).map_err(|_| WireError::OutOfRange)?);
+        }
         KEY_TAG => {
             transaction.key = Some(RequestKey { id: field.i64()?, content: field.i32()? });
             transaction.results = field.compact_string()?.unwrap_or_default().into();

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tidegate_model::error::AbortReason;
 use tidegate_model::log_state::PartitionRef;
+use tidegate_model::security::Credential;
 use tidegate_model::security::principal::Principal;
 use tidegate_types::producer_id::{EPOCH_MAX, sequence_after};
 use tidegate_types::topic_config::Durability;
@@ -74,8 +75,10 @@ pub(super) enum Phase {
 pub(super) struct Transaction {
     pub(super) id: TransactionId,
     pub(super) owner: Option<Principal>,
-    /// As [`super::calls::Access::scope`]. It is not recorded.
+    /// As [`super::calls::Access::scope`].
     pub(super) scope: Option<i64>,
+    /// That of its last step, until the decision.
+    pub(super) credential: Option<Credential>,
     pub(super) phase: Phase,
     /// `None` after the decision, and during the replay.
     pub(super) deadline: Option<Instant>,
@@ -148,6 +151,7 @@ impl Producer {
         let transaction = self.transaction.as_ref()?;
         Some(Ended {
             id: transaction.id,
+            scope: transaction.scope,
             owner: transaction.owner.clone(),
             name: (self.holder != Holder::Slot).then(|| name.clone()),
             reason: transaction.reason,
@@ -178,6 +182,7 @@ impl Producer {
         let with_records = transaction.partitions.iter().filter(|(of, _)| !of.topic.is_internal());
         Some(TransactionDescription {
             state: transaction.state(),
+            credential: transaction.credential.clone(),
             expires_at: self.open().map(|open| open.id.begun_at.after(self.timeout)),
             partitions: with_records
                 .map(|(of, written)| TransactionPartition { partition: of.name(), first_offset: written.first_offset })
@@ -194,6 +199,7 @@ impl Ended {
         Self {
             id,
             owner: None,
+            scope: None,
             name: None,
             reason: Some(AbortReason::CoordinatorChanged),
             steps: 0,
@@ -211,6 +217,7 @@ impl Ended {
             reason: self.reason,
             transactional_id: self.name,
             caller: self.owner,
+            credential: None,
             expires_at: None,
             age: age(self.id.begun_at, wall),
             steps: self.steps,
@@ -231,6 +238,7 @@ impl Transaction {
             id,
             owner: None,
             scope: None,
+            credential: None,
             phase: Phase::Open,
             step_deadline: None,
             deadline: None,

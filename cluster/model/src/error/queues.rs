@@ -37,6 +37,9 @@ pub enum QueueError {
     /// The record is locked.
     #[error("an open transaction acknowledges the record")]
     InTransaction,
+    /// The part of a snapshot follows none that the coordinator knows.
+    #[error("the transfer of the snapshot was interrupted; start again with part 0")]
+    SnapshotInterrupted,
     /// The state of the queue does not allow the call; the text says why.
     #[error("{0}")]
     Refused(String),
@@ -51,6 +54,7 @@ impl QueueError {
             Self::NotFound(_) | Self::Unknown => ErrorCode::QueueNotFound,
             Self::NameOfGroup(_) | Self::NameOfQueue(_) => ErrorCode::NameInUse,
             Self::InvalidReceipt => ErrorCode::InvalidReceipt,
+            Self::SnapshotInterrupted => ErrorCode::SnapshotInterrupted,
             Self::LeaseOver => ErrorCode::LeaseOver,
             Self::LeaseLost | Self::Finished => ErrorCode::LeaseLost,
             Self::OutOfOrder => ErrorCode::OutOfOrder,

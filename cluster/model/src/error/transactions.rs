@@ -19,12 +19,21 @@ pub enum AbortReason {
     Administrator,
     /// Its coordinator has moved or restarted.
     CoordinatorChanged,
+    /// Its credential was revoked, or its user deleted.
+    Revoked,
 }
 
 impl AbortReason {
     /// All reasons. `__transaction_state` has their places in this list, so new ones come last.
-    pub const ALL: [Self; 6] =
-        [Self::Requested, Self::Timeout, Self::Fenced, Self::StepFailed, Self::Administrator, Self::CoordinatorChanged];
+    pub const ALL: [Self; 7] = [
+        Self::Requested,
+        Self::Timeout,
+        Self::Fenced,
+        Self::StepFailed,
+        Self::Administrator,
+        Self::CoordinatorChanged,
+        Self::Revoked,
+    ];
 
     /// The name for clients and metrics.
     pub const fn as_str(self) -> &'static str {
@@ -35,6 +44,7 @@ impl AbortReason {
             Self::StepFailed => "step_failed",
             Self::Administrator => "administrator",
             Self::CoordinatorChanged => "coordinator_changed",
+            Self::Revoked => "revoked",
         }
     }
 }

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use tidegate_types::{GroupId, LeaderEpoch, Offset, Timestamp, TopicId, TopicName};
 
 use crate::security::principal::Principal;
+use crate::security::{Credential, Identity, Method, Scope};
 
 /// The queues of a cluster.
 pub const QUEUES_MAX: usize = 4_096;
@@ -49,12 +50,29 @@ pub struct QueueDefinition {
 /// The caller that has last changed where the records of a queue go.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunsAs {
-    /// The user.
-    pub principal: Principal,
+    /// The queue acts for as long as this exists, and within its scope.
+    pub credential: Credential,
+    pub expires_at: Option<Timestamp>,
+    pub scope: Option<Scope>,
     /// The groups that an identity provider has stated.
     pub groups: Vec<Principal>,
     /// The address from which it has called.
     pub host: IpAddr,
+}
+
+impl RunsAs {
+    pub fn identity(&self) -> Identity {
+        let Credential { principal, token, password, user_since, .. } = self.credential.clone();
+        let user = Identity::new(Method::Token, principal, self.groups.clone(), self.expires_at);
+        Identity { token, password, user_since, scope: self.scope.clone(), ..user }
+    }
+}
+
+impl QueueSettings {
+    /// Whether the node sends its records somewhere: as pushes or as dead letters.
+    pub fn has_destination(&self) -> bool {
+        self.push.is_some() || self.dead_letter_topic.is_some()
+    }
 }
 
 /// A position in a partition.

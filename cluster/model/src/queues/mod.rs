@@ -11,7 +11,7 @@
 //!
 //! | file | subject |
 //! |---|---|
-//! | `inspect` | what an operator sees |
+//! | `inspect`, `snapshot` | what an operator sees; the state in a backup |
 //! | `scan`, `receive`, `settle` | the decisions: what enters, what a worker gets, and what its answer does |
 //! | `queue` | what they share: time, rules, limits, and the events of a step |
 //! | `checkpoint`, `state`, `event` | the state as events; applying an event; the stored format |
@@ -28,6 +28,7 @@ pub mod queue;
 pub mod receive;
 pub mod scan;
 pub mod settle;
+pub mod snapshot;
 pub mod state;
 pub mod terms;
 #[cfg(test)]

@@ -78,6 +78,9 @@ pub enum Refusal {
     /// The limit is 10,000 ranges.
     #[error("too many dead letters have been chosen one by one; choose all before an offset")]
     TooManyRanges,
+    /// No queue has exported it.
+    #[error("the snapshot is damaged, too large, or of another version")]
+    InvalidSnapshot,
 }
 
 impl Queue {
@@ -287,7 +290,7 @@ impl Queue {
         self.note_loss(source, gone, lost);
     }
 
-    fn read_from(&mut self, source: SourceIndex, start: Offset, epoch: LeaderEpoch) {
+    pub(super) fn read_from(&mut self, source: SourceIndex, start: Offset, epoch: LeaderEpoch) {
         self.note_epoch(source, epoch);
         self.mark(source, Offset::ZERO..start, Some(Mark::Read));
         if !self.state.sources[source.place()].id.has_dead_letters {
@@ -295,7 +298,7 @@ impl Queue {
         }
     }
 
-    fn mark(&mut self, source: SourceIndex, offsets: Range<Offset>, mark: Option<Mark>) {
+    pub(super) fn mark(&mut self, source: SourceIndex, offsets: Range<Offset>, mark: Option<Mark>) {
         let known = self.state.sources[source.place()].marks.get_key_value(&offsets.start);
         let is_marked = known.is_some_and(|(marked, known)| offsets.end <= marked.end && Some(*known) == mark);
         if !offsets.is_empty() && !is_marked {
@@ -310,13 +313,13 @@ impl Queue {
     }
 
     /// Returns the number of records.
-    fn remove_untried(&mut self, source: SourceIndex, offsets: Range<Offset>) -> u64 {
+    pub(super) fn remove_untried(&mut self, source: SourceIndex, offsets: Range<Offset>) -> u64 {
         let before = self.state.counts().open();
         self.emit(Event::Removed { source, offsets });
         (before - self.state.counts().open()) as u64
     }
 
-    fn finish_tried(&mut self, source: SourceIndex, from: Offset, end: End) {
+    pub(super) fn finish_tried(&mut self, source: SourceIndex, from: Offset, end: End) {
         let tried = self.state.tried.range(Address { source, offset: from }..=Address { source, offset: Offset::MAX });
         for address in Vec::from_iter(tried.map(|(address, _)| *address)) {
             self.finish(address, end);

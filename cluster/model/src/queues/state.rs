@@ -134,7 +134,7 @@ impl State {
     }
 
     /// The records that are under a lease, in the order of their lanes.
-    pub(super) fn leased(&self, number: u64) -> impl Iterator<Item = Address> {
+    pub fn leased(&self, number: u64) -> impl Iterator<Item = Address> {
         self.by_lease.range((number, 0)..=(number, u64::MAX)).map(|(_, address)| *address)
     }
 

@@ -61,6 +61,8 @@ pub enum AccountChange {
     },
     /// Adds a token, and removes some that expired before its creation.
     CreateToken(Token),
+    /// As `CreateToken`, but it removes no expired tokens, because the node is not sure of the time.
+    CreateTokenOnly(Token),
     /// Removes a token and all that it has minted. For a ticket, this is its use.
     RevokeToken(TokenId),
     /// Removes ACLs, then adds others.
@@ -202,6 +204,11 @@ impl Accounts {
         token.is_none_or(|id| self.token(id).is_some()) && (password.is_none() || password == salt())
     }
 
+    /// Whether the user that was created at `since` still exists. It is true for `None`.
+    pub fn has_user(&self, principal: &Principal, since: Option<Timestamp>) -> bool {
+        since.is_none() || self.user(principal).map(|user| user.created_at) == since
+    }
+
     /// Returns the state after a change, and the keys of the records that have changed.
     ///
     /// # Errors
@@ -220,7 +227,11 @@ impl Accounts {
                 next.put_user(&key.principal, None, None, key.created_at);
                 next.create_token(key)?;
             }
-            AccountChange::CreateToken(token) => next.create_token(token)?,
+            AccountChange::CreateToken(token) => {
+                next.remove_expired(token.created_at);
+                next.create_token(token)?;
+            }
+            AccountChange::CreateTokenOnly(token) => next.create_token(token)?,
             AccountChange::RevokeToken(id) => {
                 next.revoke(vec![self.token(*id).ok_or(AccountRejection::TokenNotFound)?.id()])
             }
@@ -237,7 +248,7 @@ impl Accounts {
         let Changing { mut accounts, keys } = next;
         let is_ticket =
             |id: &TokenId| self.token(*id).is_some_and(|token| matches!(token.kind, TokenKind::Ticket { .. }));
-        if !matches!(change, AccountChange::CreateToken(_))
+        if !matches!(change, AccountChange::CreateToken(_) | AccountChange::CreateTokenOnly(_))
             && !matches!(change, AccountChange::RevokeToken(id) if is_ticket(id))
         {
             accounts.revision = Revision::default();
@@ -371,9 +382,12 @@ impl Changing {
         Ok(())
     }
 
-    fn create_token(&mut self, token: &Token) -> Result<(), AccountRejection> {
-        let expired = self.accounts.tokens_by_removal.iter().take_while(|(time, _)| *time <= token.created_at);
+    fn remove_expired(&mut self, now: Timestamp) {
+        let expired = self.accounts.tokens_by_removal.iter().take_while(|(time, _)| *time <= now);
         self.revoke(expired.take(REMOVALS_MAX).map(|(_, id)| *id).collect());
+    }
+
+    fn create_token(&mut self, token: &Token) -> Result<(), AccountRejection> {
         let accounts = &self.accounts;
         let is_key = token.kind == TokenKind::Key;
         let is_heavy = accounts.weight_of(&token.principal) >= accounts.token_bytes_max(&token.principal);

@@ -56,6 +56,8 @@ pub struct Identity {
     pub token: Option<TokenId>,
     /// The salt of the password whose change ends the identity.
     pub password: Option<Salt>,
+    /// The creation time of the user whose deletion ends the identity, if it has neither a token nor a password.
+    pub user_since: Option<Timestamp>,
     /// The first time at which it is not valid; `None` for never.
     pub expires_at: Option<Timestamp>,
     /// What it is limited to; `None` for all rights of the user.
@@ -67,7 +69,17 @@ pub struct Identity {
 impl Identity {
     /// The identity of a credential that a protocol has verified itself. Nothing in the metadata ends it.
     pub fn new(method: Method, principal: Principal, groups: Vec<Principal>, expires_at: Option<Timestamp>) -> Self {
-        Self { principal, groups, method, token: None, password: None, expires_at, scope: None, can_mint: true }
+        Self {
+            principal,
+            groups,
+            method,
+            token: None,
+            password: None,
+            user_since: None,
+            expires_at,
+            scope: None,
+            can_mint: true,
+        }
     }
 
     pub fn of_user(user: &User) -> Self {

@@ -180,6 +180,13 @@ impl Token {
         TokenId::of(&self.hash)
     }
 
+    /// Whether the console or `tidegate login` has made it.
+    pub fn is_sign_in(&self) -> bool {
+        self.kind == TokenKind::Token
+            && self.scope.is_none()
+            && matches!(self.name.as_deref(), Some("session" | "login"))
+    }
+
     /// The time from which the creation of another token removes it.
     pub(super) fn removed_at(&self) -> Option<Timestamp> {
         match self.kind {

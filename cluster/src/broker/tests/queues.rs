@@ -204,7 +204,7 @@ impl Machine {
         let node = Node::start(Faulty::new()).await;
         node.queue(&*node.topic("t", &[]).await).await;
         let image = node.broker.metadata().image;
-        let step = Step { now: tokio::time::Instant::now(), wall: node.clock.wall(), records: Vec::new() };
+        let step = Step::new(tokio::time::Instant::now(), node.clock.wall());
         node.stop().await;
 
         let machine = QueueCoordinator::leading(PartitionIndex::new(name().partition(16)), Default::default());
@@ -247,6 +247,7 @@ impl Machine {
     /// Asks for a record with a lease of 100 ms.
     fn ask(&mut self, request: u128) -> Answer<Reply> {
         let ask = Ask {
+            credential: None,
             holder: "w".into(),
             request,
             max_records: 1,
@@ -301,6 +302,7 @@ async fn a_waiting_worker_is_woken() {
     let worked = (0..10).find_map(|_| {
         own.step.now = own.machine.next_check()?;
         own.step.wall = wall.after(own.step.now - start);
+        own.step.earliest = own.step.wall;
         own.machine.expire(&mut own.step);
         own.machine.finish(&mut own.step);
         own.machine.take_effects();

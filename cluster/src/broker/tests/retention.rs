@@ -198,7 +198,7 @@ async fn a_failed_partition_does_not_stop_retention() {
     let node = Node::start(Faulty::new()).await;
     let topic = topic(&node, &[("retention.ms", "3600000")]).await;
     let other = node.topic("other", &[("retention.ms", "3600000")]).await;
-    for topic in [&topic, &other] {
+    for topic in [&topic, &topic, &other] {
         produce_large(&node, topic).await;
     }
     node.clock.pass(2 * HOUR_MS);

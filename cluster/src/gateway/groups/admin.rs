@@ -181,6 +181,7 @@ impl Gateway {
         pointer: &str,
     ) -> Result<Vec<(TopicId, OffsetCommit)>, Error> {
         self.authorize_member(group, [])?;
+        self.check_is_no_queue(group)?;
         self.authorize_reading(commits.iter().map(|commit| commit.partition.topic.as_str()))?;
         let mut checked = Vec::with_capacity(commits.len());
         let logs = self

@@ -176,7 +176,12 @@ impl Gateway {
 
     async fn ask_as_kafka(&self, group: &GroupId, call: KafkaCall) -> Result<KafkaReply, Error> {
         let coordinator = self.coordinator(group).await?;
-        let call = GroupCall::Kafka { group: group.clone(), call: call.into(), caller: self.owner() };
+        let call = GroupCall::Kafka {
+            group: group.clone(),
+            call: call.into(),
+            caller: self.owner(),
+            credential: self.credential(),
+        };
         let later = match self.broker.groups().call_local(&coordinator, call).await? {
             GroupReply::Kafka(KafkaReply::Later(later)) => later,
             GroupReply::Kafka(reply) => return Ok(reply),

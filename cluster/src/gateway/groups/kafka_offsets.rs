@@ -39,6 +39,7 @@ impl Gateway {
     ) -> Result<BTreeMap<TopicPartition, Error>, Error> {
         client.map_or(Ok(()), |client| self.authorize_name(&client.name))?;
         self.authorize_member(group, [])?;
+        self.check_is_no_queue(group)?;
 
         let mut refused = BTreeMap::new();
         let mut checked = Vec::new();

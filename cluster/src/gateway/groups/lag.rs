@@ -123,6 +123,11 @@ impl Gateway {
         partition: PartitionIndex,
         next_offset: Offset,
     ) -> Option<Duration> {
+        // A filter may hide the record, and its timestamp with it.
+        if self.read_filter().is_some() {
+            return None;
+        }
+
         // Only a timestamp leaves the node, so the caller need not be allowed to read.
         let from = StartPosition::Offset(next_offset.get());
         let mut log =

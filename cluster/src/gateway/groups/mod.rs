@@ -106,7 +106,16 @@ impl Gateway {
             return Err(unexpected());
         };
         let starts = self.starts(&subscription, start, &known).await?;
-        let join = GroupCall::Join { group, member, presented, subscription, starts, takes_over, caller: self.owner() };
+        let join = GroupCall::Join {
+            group,
+            member,
+            presented,
+            subscription,
+            starts,
+            takes_over,
+            caller: self.owner(),
+            credential: self.credential().map(Box::new),
+        };
         let state = self.ask_member(&coordinator, join).await?;
         // The member may still own partitions of its earlier subscription.
         self.authorize_member(id, state.owned.iter().map(|owned| owned.topic.as_str()))?;

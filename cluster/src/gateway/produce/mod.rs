@@ -127,12 +127,13 @@ impl Gateway {
         }
         let identity = self.bound_identity();
         match &mut options.identity {
-            RequestIdentity::Key(key) if identity.is_some() => *key = self.own_key(key),
+            RequestIdentity::Key(key) if self.has_scope() => *key = self.own_key(key),
             // Another page could use up the numbers.
-            RequestIdentity::Sequence { .. } => {
-                self.refuse_record_rules("number its records; send an Idempotency-Key")?
+            RequestIdentity::Sequence { producer, .. } if self.has_scope() => {
+                self.refuse_record_rules("number its records; send an Idempotency-Key")?;
+                *producer = self.own_key(producer);
             }
-            RequestIdentity::Key(_) | RequestIdentity::None => {}
+            _ => {}
         }
         options.routing = KeyRouting::of(&topic, &options);
         let routed_over = options.routing.map(|routing| routing.used);
@@ -272,7 +273,7 @@ impl<'g> Produce<'g> {
         let next_sequence = self.next_sequence(stamp);
         let is_keyed = self.options.identity.is_key();
         let first_attempt = self.options.expected_offset.and_then(|_| self.first_attempt(&stamps));
-        let now = broker.now();
+        let now = broker.clock().moment().wall;
         // With `acks=none` the request ends before its records are written, and the client may send the next one.
         let is_awaited = self.options.acks != Acks::None;
         let timeout = self.options.timeout.filter(|_| is_awaited);
@@ -376,7 +377,7 @@ impl<'g> Produce<'g> {
         let mut partitions = Vec::with_capacity(self.parts.len().max(1));
         for (partition, stamps) in records.chain(stored) {
             if let Some(open) = self.gateway.led_here(&self.topic, partition)? {
-                check_keys(&open, stamps.iter().copied(), broker.now())?;
+                check_keys(&open, stamps.iter().copied(), broker.clock().moment().wall)?;
             }
             partitions.push((PartitionRef::new(&self.topic, partition), stamps));
         }

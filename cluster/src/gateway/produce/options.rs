@@ -93,7 +93,7 @@ impl Gateway {
         let Some(key) = options.routed_key() else { return Ok(options) };
         let topic = self.topic_for(Operation::Write, topic.name.as_str())?;
         let known = topic.partition_count();
-        let earlier = Vec::from_iter(topic.growth.recent(self.broker.now(), topic.config.key_window_ms));
+        let earlier = Vec::from_iter(topic.growth.recent(self.clock().bounds().earliest, topic.config.key_window_ms));
 
         let first_used = if earlier.is_empty() {
             None

@@ -6,6 +6,7 @@
 use tidegate_types::Offset;
 use tidegate_types::record::Header;
 use tidegate_types::record::schedule::{DELIVER_AT, EXPIRES_AT, PRIORITY, PRIORITY_MAX};
+use tidegate_types::time::TimeBounds;
 
 use super::Produce;
 use super::error::ProduceError;
@@ -25,8 +26,8 @@ pub struct Timing {
 }
 
 impl Timing {
-    /// The names and values of its headers, at the time `now`.
-    fn headers(self, now: i64, hold_ms: i64) -> Result<Vec<(&'static str, String)>, RecordError> {
+    /// The names and values of its headers. If the time is in doubt, the expiry is the later one.
+    fn headers(self, time: TimeBounds, hold_ms: i64) -> Result<Vec<(&'static str, String)>, RecordError> {
         let broken = |rule, detail: String| Err(RecordError::new(RecordField::Record, rule, detail));
         let largest = Offset::MAX.to_i64();
         if self.delay_ms.is_some() && self.deliver_at.is_some() {
@@ -43,12 +44,16 @@ impl Timing {
             }
         }
 
+        let now = time.earliest.millis();
         let due = self.deliver_at.or(self.delay_ms.map(|delay| now + delay));
-        if let Some(delay) = due.map(|due| due - now).filter(|delay| *delay > hold_ms) {
+        if let Some(delay) =
+            self.delay_ms.or(self.deliver_at.map(|due| due - time.latest.millis())).filter(|delay| *delay > hold_ms)
+        {
             let detail = format!("a delay of {delay} ms is longer than the topic's queue.hold.ms = {hold_ms}");
             return broken(RecordRule::DelayTooLong, detail);
         }
-        let expiry = self.ttl_ms.map(|ttl| due.unwrap_or(now) + ttl);
+        let expiry =
+            self.ttl_ms.map(|ttl| self.deliver_at.unwrap_or(time.latest.millis() + self.delay_ms.unwrap_or(0)) + ttl);
         let values = [(DELIVER_AT, due), (EXPIRES_AT, expiry), (PRIORITY, self.priority)];
         Ok(values.into_iter().filter_map(|(name, value)| Some((name, value?.to_string()))).collect())
     }
@@ -65,7 +70,7 @@ impl Produce<'_> {
     }
 
     fn push_with_headers(&mut self, record: &NewRecord<'_>, timing: Timing) -> Result<(), ProduceError> {
-        let added = timing.headers(self.gateway.now().millis(), self.topic.config.queue_hold_ms);
+        let added = timing.headers(self.gateway.clock().bounds(), self.topic.config.queue_hold_ms);
         // The record is counted all the same, because the request may be the retry of a written one.
         let added = added.map_err(|error| self.note(error)).unwrap_or_default();
 
@@ -77,6 +82,8 @@ impl Produce<'_> {
 
 #[cfg(test)]
 mod tests {
+    use tidegate_types::time::{Clock as _, ManualClock, Timestamp};
+
     use super::*;
 
     /// It is 1,000 ms after 1970, and the topic holds records for 500 ms.
@@ -95,7 +102,10 @@ mod tests {
             (Timing { priority: Some(10), ..none }, Err(RecordRule::OutOfRange)),
         ] {
             let text = |headers: Vec<_>| Vec::from_iter(headers.iter().map(|(name, value)| format!("{name}={value}")));
-            let got = timing.headers(1_000, 500).map(|headers| text(headers).join(" ")).map_err(|error| error.rule);
+            let got = timing
+                .headers(ManualClock::at(Timestamp::from_millis(1_000)).bounds(), 500)
+                .map(|headers| text(headers).join(" "))
+                .map_err(|error| error.rule);
             assert_eq!(got, expected.map(str::to_owned), "{timing:?}");
         }
     }

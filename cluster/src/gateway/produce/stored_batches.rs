@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use tidegate_model::error::Error;
+use tidegate_model::security::{Operation, Resource};
 use tidegate_types::batch::chain_copies;
 use tidegate_types::record::Record;
 use tidegate_types::{BatchError, Limits, Offset, ProducerStamp, RecordBatch, StoredBatch};
@@ -126,6 +127,10 @@ impl Produce<'_> {
         check_value: impl Fn(&Record<'_>) -> Result<(), &'static str>,
     ) -> Result<(), ProduceError> {
         self.gateway.refuse_record_rules("write stored batches")?;
+        // Copies skip the rules of the topic and can leave gaps, which only a restore needs.
+        if self.gateway.has_scope() {
+            self.gateway.authorize(Operation::Create, Resource::topic(self.topic.name.as_str()))?;
+        }
         let limits = self.rules.limits;
         let mut reader = BatchReader::new(batches, limits);
         let mut copies = Vec::new();

@@ -10,9 +10,10 @@ use tidegate_machines::queues::QueueCoordinator;
 use tidegate_model::error::{Error, QueueError};
 use tidegate_model::metadata::command::{Command, CommandRejection};
 use tidegate_model::metadata::image::MetadataImage;
+use tidegate_model::metadata::image::VersionedImage;
 use tidegate_model::metadata::queue::{QueueDefinition, QueueId, QueueSettings, RunsAs, SigningKey, Start};
 use tidegate_model::security::principal::Principal;
-use tidegate_model::security::{Operation, Resource};
+use tidegate_model::security::{AccessError, Accounts, Credential, Identity, Method, Operation, Resource};
 use tidegate_types::limits::BATCH_BYTES_MAX;
 use tidegate_types::{ErrorCode, GroupId, TopicId, TopicName};
 use uuid::Uuid;
@@ -54,7 +55,12 @@ impl Gateway {
             if let Ok(queue) = self.queue(name) {
                 let differences = differences(&change.applied_to(&queue.settings)?, &queue.settings);
                 if !differences.is_empty() {
+                    // The differences name the queue's topics.
+                    self.queue_to_work(name)?;
                     return Err(Error::QueueDiffers { queue: name.clone(), differences });
+                }
+                if let Some(renewed) = Box::pin(self.renew_credential(&queue, change)).await {
+                    return Ok(renewed);
                 }
                 return Ok(ChangedQueue { queue, is_new: false, new_key: None });
             }
@@ -65,12 +71,49 @@ impl Gateway {
         Err(refusal(&CommandRejection::QueueChanged))
     }
 
+    /// Lets a user's program continue with its new credential, if the request names the queue's destination.
+    async fn renew_credential(&self, queue: &QueueDefinition, change: &QueueChange) -> Option<ChangedQueue> {
+        let settings = &queue.settings;
+        let requested = change.of_new(&queue.name).ok()?;
+        let is_named = requested.dead_letter_topic == settings.dead_letter_topic && requested.push == settings.push;
+        let user =
+            self.owner().filter(|user| queue.runs_as.as_ref().is_some_and(|it| it.credential.principal == *user))?;
+        if !is_named
+            || !(self.has_credential_ended(queue) || self.has_next_token(queue))
+            || change.runs_as.as_ref().is_some_and(|it| *it != user)
+        {
+            return None;
+        }
+
+        self.authorize_creation(&queue.name, settings).ok()?;
+        let change = QueueChange { dead_letter_topic: Some(settings.dead_letter_topic.clone()), ..change.clone() };
+        let renewed = QueueDefinition { revision: queue.revision + 1, ..queue.clone() };
+        self.put_queue(renewed, Some(settings), &change).await.ok().flatten()
+    }
+
+    /// Whether the caller's token is newer than the queue's, and no weaker. A rotation revokes the old one afterwards.
+    fn has_next_token(&self, queue: &QueueDefinition) -> bool {
+        let accounts = self.accounts();
+        let old = queue.runs_as.as_ref().and_then(|it| accounts.token(it.credential.token?));
+        let new = lasting(&self.identity(), &accounts).token.and_then(|id| accounts.token(id));
+        old.zip(new).is_some_and(|(old, new)| {
+            let lasts = new.expires_at.is_none() || old.expires_at.is_some_and(|end| new.expires_at > Some(end));
+            new.created_at > old.created_at && new.scope == old.scope && new.parent == old.parent && lasts
+        })
+    }
+
+    /// A queue outlasts a token and delays retention, so `read` in a scope is not enough.
+    fn authorize_creation(&self, name: &GroupId, settings: &QueueSettings) -> Result<(), Error> {
+        if settings.push.is_some() || self.has_scope() {
+            self.authorize(Operation::AlterConfigs, Resource::group(name.as_str()))?;
+        }
+        Ok(())
+    }
+
     /// `None` if another request was faster.
     async fn create_queue(&self, name: &GroupId, change: &QueueChange) -> Result<Option<ChangedQueue>, Error> {
         let settings = change.of_new(name)?;
-        if settings.push.is_some() {
-            self.authorize(Operation::AlterConfigs, Resource::group(name.as_str()))?;
-        }
+        self.authorize_creation(name, &settings)?;
         if let Some(source) = settings.filter.clone() {
             let compiled = self.compute(Work::Unpacking, move || Expression::compile(&source).map(drop)).await?;
             compiled.map_err(|detail| violation("/filter", "invalid-expression", detail))?;
@@ -188,6 +231,9 @@ impl Gateway {
         let takes_over = before.is_none() || change.runs_as.is_some() || has_destination;
         if takes_over {
             self.authorize_reading(settings.topics.iter().map(TopicName::as_str))?;
+            if settings.push.is_some() {
+                self.refuse_sign_in()?;
+            }
             queue.runs_as = self.runs_as(change.runs_as.as_ref())?;
         }
 
@@ -222,16 +268,40 @@ impl Gateway {
         Ok(is_stored.then(|| ChangedQueue { queue: Arc::new(queue), is_new: before.is_none(), new_key }))
     }
 
+    /// The pushes of a stolen sign-in would outlast its revocation. An administrator's could make itself a key anyway,
+    /// and a user of an identity provider has no other credential.
+    fn refuse_sign_in(&self) -> Result<(), Error> {
+        let accounts = self.accounts();
+        let sign_in = self.identity().token.and_then(|id| accounts.token(id)).filter(|token| token.is_sign_in());
+        if sign_in.is_some_and(|it| it.parent.is_some() || it.password.is_some())
+            && !self.may(Operation::Alter, Resource::CLUSTER)
+        {
+            let detail =
+                "pushes end with their credential, so set them up with a key or a password instead of a sign-in";
+            return Err(AccessError::forbidden(detail).into());
+        }
+        Ok(())
+    }
+
     /// Without accounts a queue runs as the node.
     fn runs_as(&self, named: Option<&Principal>) -> Result<Option<RunsAs>, Error> {
         let Some(caller) = self.owner() else { return Ok(None) };
         let host = self.host().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
-        let Some(other) = named.filter(|named| **named != caller) else {
-            return Ok(Some(RunsAs { principal: caller, groups: self.identity().groups.clone(), host }));
+        let VersionedImage { image, version } = self.metadata();
+        let own = self.identity();
+        let identity = match named {
+            Some(named)
+                if *named != caller || (own.scope.is_none() && self.may(Operation::Alter, Resource::CLUSTER)) =>
+            {
+                self.authorize_administrator()?;
+                let groups = if *named == caller { own.groups.clone() } else { Vec::new() };
+                Identity::new(Method::Token, named.clone(), groups, None)
+            }
+            _ => lasting(&own, &image.accounts),
         };
-
-        self.authorize(Operation::Alter, Resource::CLUSTER)?;
-        Ok(Some(RunsAs { principal: other.clone(), groups: Vec::new(), host }))
+        let credential = Credential::of(&identity, &image.accounts, version);
+        let Identity { groups, expires_at, scope, .. } = identity;
+        Ok(Some(RunsAs { credential, expires_at, scope, groups, host }))
     }
 
     async fn starts_in(
@@ -259,16 +329,13 @@ impl Gateway {
         }
 
         match image.topic(name.as_str()) {
-            Some(topic) if topic.config.cleanup_policy.compact => {
-                let detail = format!("the topic '{name}' is compacted, so it would lose dead letters");
-                Err(violation("/dead_letter_topic", "compacted-topic", detail))
-            }
             Some(_) => Ok(()),
             None => {
                 let config = [
                     ("cleanup.policy", "delete"),
                     ("durability", "fsync"),
                     ("max.message.bytes", &BATCH_BYTES_MAX.to_string()),
+                    ("retention.bytes", "-1"),
                     ("retention.ms", DEAD_LETTER_RETENTION_MS),
                 ];
                 let config = BTreeMap::from(config.map(|(name, value)| (name.to_owned(), value.to_owned())));
@@ -281,21 +348,6 @@ impl Gateway {
         }
     }
 
-    /// Refuses configs that would compact the dead letters of a queue.
-    pub(in crate::gateway) fn check_keeps_dead_letters(
-        &self,
-        topic: &TopicName,
-        set: &BTreeMap<String, String>,
-    ) -> Result<(), Error> {
-        let compacts = set.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
-        let has_them = |queue: &Arc<QueueDefinition>| queue.settings.dead_letter_topic.as_ref() == Some(topic);
-        if compacts && self.metadata().image.queues.values().any(has_them) {
-            let detail = "the topic has the dead letters of a queue, and compaction would lose some";
-            return Err(violation("/config/cleanup.policy", "compacted-topic", detail));
-        }
-        Ok(())
-    }
-
     /// Returns false if the queue has changed. This node then knows of that change.
     async fn propose_queue(&self, command: Command) -> Result<bool, Error> {
         match self.broker.propose(command).await? {
@@ -305,6 +357,19 @@ impl Gateway {
             Err(rejection) => return Err(refusal(&rejection)),
         }
         Ok(true)
+    }
+}
+
+/// The credential with which a queue acts for a caller. A sign-in, or a token of an identity provider, ends within
+/// hours as a matter of course. So the queue gets the key or the password behind it, or else only its user.
+fn lasting(caller: &Identity, accounts: &Accounts) -> Identity {
+    match caller.token.map(|id| accounts.token(id)) {
+        Some(Some(token)) if token.is_sign_in() => match token.parent.and_then(|id| accounts.token(id)) {
+            Some(parent) => lasting(&Identity::of_token(parent), accounts),
+            None => Identity { token: None, expires_at: None, ..caller.clone() },
+        },
+        None if caller.scope.is_none() => Identity { expires_at: None, ..caller.clone() },
+        _ => caller.clone(),
     }
 }
 
@@ -330,6 +395,9 @@ fn new_key() -> Result<SigningKey, Error> {
 fn refusal(rejection: &CommandRejection) -> Error {
     match rejection {
         CommandRejection::DeadLetterTopicInUse => violation("/dead_letter_topic", "in-use", rejection.to_string()),
+        CommandRejection::CompactedDeadLetters => {
+            violation("/dead_letter_topic", "compacted-topic", rejection.to_string())
+        }
         CommandRejection::QueueChanged => Error::Overloaded { what: "changes of the queue" },
         _ => Error::ClusterChangeRefused(rejection.to_string()),
     }

@@ -77,9 +77,10 @@ impl Gateway {
         };
 
         let mut round = Round::default();
-        let (topic, mut reader) = match (self.dead_letter_topic(queue, name), Reader::new(self, queue, &sources)) {
-            (Ok(topic), Ok(reader)) => (topic, reader),
-            (Err(error), _) | (_, Err(error)) => {
+        let mut reader = Reader::new(self, queue, &sources);
+        let topic = match self.dead_letter_topic(queue, name) {
+            Ok(topic) => topic,
+            Err(error) => {
                 return Round { error: Some(format!("dead letters cannot be written: {error}")), ..round };
             }
         };

@@ -153,7 +153,7 @@ impl Gateway {
         let is_known = |it: &SourceRef| it.has_dead_letters || queue.settings.topics.contains(&it.of.topic);
         let may_manage = self.may_manage(&queue) && summary.sources.values().all(is_known);
         keys.retain(|(first, length)| may_manage && (*length > 1 || first.failures > 0));
-        let mut reader = Reader::new(self, &queue, &summary.sources)?;
+        let mut reader = Reader::new(self, &queue, &summary.sources);
         let mut longest_keys = Vec::new();
         for (open, length) in keys {
             if let Ok(Ok(Ok(record))) = timeout_at(deadline, reader.get(open.address)).await {
@@ -183,9 +183,8 @@ impl Gateway {
             return Err(violation("?key", "needs-order", "only a queue with the order 'key' knows its keys"));
         }
 
-        let secret = self.secret()?;
         let topics = &queue.settings.topics;
-        let keys = key.map(|key| topics.iter().map(|topic| key_hash(secret, topic.as_str(), key)).collect());
+        let keys = key.map(|key| topics.iter().map(|topic| key_hash(topic.as_str(), key)).collect());
         let Reply::Peek { records, sources } = self.ask_queue(&queue, QueueCall::Peek { state, keys, most }).await?
         else {
             return Err(unexpected());
@@ -231,7 +230,7 @@ impl Gateway {
         combine: impl Fn(K, QueueRecord) -> R,
     ) -> Result<Peeked<R>, Error> {
         self.authorize_sources(queue, sources)?;
-        let mut reader = Reader::new(self, queue, sources)?;
+        let mut reader = Reader::new(self, queue, sources);
         let mut peeked = Peeked { records: Vec::new(), memory: self.response_memory().admit(0)? };
         for (address, known) in wanted {
             let Ok(record) = reader.get(address).await? else { continue };
@@ -277,11 +276,27 @@ impl Gateway {
         stalls.extend(
             missing.map(|name| Stall { cause: StallCause::Scan, detail: format!("there is no topic '{name}'") }),
         );
+        if !queue.settings.topics.iter().all(|topic| self.sees_topic(topic.as_str())) {
+            stalls.iter_mut().for_each(|stall| stall.detail = "the details need describe on all its topics".to_owned());
+        }
+        if self.has_credential_ended(queue) {
+            let (cause, setting) = match queue.settings.push {
+                Some(_) => (StallCause::Push, "push"),
+                None => (StallCause::DeadLetters, "dead_letter_topic"),
+            };
+            stalls.retain(|stall| stall.cause != cause);
+            stalls
+                .push(Stall { cause, detail: format!("the credential that set it up has ended; set {setting} again") });
+        }
         QueueFigures { counts, unread, dead, totals, oldest_ready, waiting_workers, members, stalls }
     }
 
     async fn oldest(&self, queue: &QueueDefinition, summary: &Summary) -> Option<Duration> {
-        let mut reader = Reader::new(self, queue, &summary.sources).ok()?;
+        let mut reader = Reader::new(self, queue, &summary.sources);
+        if self.read_filter().is_some_and(|filter| queue.settings.filter != Some(filter)) {
+            return None;
+        }
+
         let mut oldest = None;
         for address in &summary.next_ready {
             let Ok(Ok(QueueRecord { record, .. })) = reader.get(*address).await else { continue };

@@ -122,10 +122,21 @@ impl Gateway {
     /// The gateway with the rights that the dead letters and pushes of a queue need. The caller must be the node.
     #[must_use]
     pub fn acting_for(&self, queue: &QueueDefinition) -> Self {
-        let Some(RunsAs { principal, groups, host }) = queue.runs_as.clone().filter(|_| self.is_trusted()) else {
-            return self.clone();
-        };
-        self.on_behalf_of(Identity::new(Method::Token, principal, groups, None), host)
+        let runs_as = queue.runs_as.as_ref().filter(|_| self.is_trusted());
+        runs_as.map_or_else(|| self.clone(), |it| self.on_behalf_of(it.identity(), it.host))
+    }
+
+    /// The gateway in whose limits and quotas the scans of a queue count. It outlasts the queue's credential, because
+    /// workers have their own.
+    pub(super) fn accounting_for(&self, queue: &QueueDefinition) -> Self {
+        let Some(RunsAs { credential, groups, host, .. }) = queue.runs_as.clone() else { return self.clone() };
+        self.on_behalf_of(Identity::new(Method::Token, credential.principal, groups, None), host)
+    }
+
+    /// Whether the pushes and dead letters of a queue have stopped, because their credential has ended.
+    pub fn has_credential_ended(&self, queue: &QueueDefinition) -> bool {
+        let runs_as = queue.runs_as.as_ref().filter(|_| queue.settings.has_destination());
+        runs_as.is_some_and(|it| self.on_behalf_of(it.identity(), it.host).check_credential().is_err())
     }
 
     /// Tells the coordinator how the pushes of a queue fare.

@@ -19,6 +19,7 @@ mod receipt;
 mod scanner;
 pub(super) mod settings;
 pub(super) mod share;
+mod snapshots;
 pub(super) mod work;
 
 use std::num::NonZeroU64;
@@ -37,6 +38,8 @@ use super::Gateway;
 
 /// The bit that each derived hash has, so that none is 0.
 const HASH_KIND: i64 = 1 << 62;
+/// Hashes keys and the ids of records. It is the same in all clusters, so that a restore changes neither.
+const PUBLIC_HASH: ClusterSecret = ClusterSecret::new([0; 32]);
 
 impl Gateway {
     /// Finds a queue.
@@ -121,8 +124,8 @@ impl Gateway {
 }
 
 /// The hash by which a queue orders the records of a key. States contain it, so it never changes.
-fn key_hash(secret: ClusterSecret, topic: &str, key: &[u8]) -> NonZeroU64 {
-    let hash = secret.derive_id(HASH_KIND, &[b"queue key", topic.as_bytes(), key]);
+fn key_hash(topic: &str, key: &[u8]) -> NonZeroU64 {
+    let hash = PUBLIC_HASH.derive_id(HASH_KIND, &[b"queue key", topic.as_bytes(), key]);
     NonZeroU64::new(hash.cast_unsigned()).unwrap_or(NonZeroU64::MIN)
 }
 

@@ -8,13 +8,13 @@ use tidegate_machines::queues::calls::{SourceRef, SourceRefs};
 use tidegate_model::cursor::LogPosition;
 use tidegate_model::error::Error;
 use tidegate_model::log_state::PartitionRef;
-use tidegate_model::metadata::image::{ClusterSecret, Topic};
+use tidegate_model::metadata::image::Topic;
 use tidegate_model::metadata::queue::QueueDefinition;
 use tidegate_model::queues::{Address, End, SourceIndex};
 use tidegate_types::record::schedule::decimal;
 use tidegate_types::{ErrorCode, Offset, OwnedRecord, PartitionIndex, Record, Timestamp, TopicName, TopicPartition};
 
-use super::HASH_KIND;
+use super::{HASH_KIND, PUBLIC_HASH};
 use crate::chunks::Chunk;
 use crate::forward::Log;
 use crate::gateway::topics::restore::check_restored;
@@ -68,7 +68,6 @@ pub(super) struct Reader<'r> {
     gateway: &'r Gateway,
     queue: &'r QueueDefinition,
     sources: &'r SourceRefs,
-    secret: ClusterSecret,
     open: BTreeMap<SourceIndex, OpenSource>,
 }
 
@@ -81,12 +80,8 @@ struct OpenSource {
 }
 
 impl<'r> Reader<'r> {
-    pub(super) fn new(
-        gateway: &'r Gateway,
-        queue: &'r QueueDefinition,
-        sources: &'r SourceRefs,
-    ) -> Result<Self, Error> {
-        Ok(Self { gateway, queue, sources, secret: gateway.secret()?, open: BTreeMap::new() })
+    pub(super) fn new(gateway: &'r Gateway, queue: &'r QueueDefinition, sources: &'r SourceRefs) -> Self {
+        Self { gateway, queue, sources, open: BTreeMap::new() }
     }
 
     /// The record at an address, or what has become of it.
@@ -114,21 +109,15 @@ impl<'r> Reader<'r> {
         open.log.count_read(1, record.content_bytes() as u64);
         let record = Record { encoding: record.encoding.or(open.topic.config.value_encoding), ..record };
         let original = named.has_dead_letters.then(|| original_of(&record)).flatten();
-        Ok(Ok(original.unwrap_or_else(|| plain(self.secret, self.queue, &open.topic, named.of.partition, &record))))
+        Ok(Ok(original.unwrap_or_else(|| plain(self.queue, &open.topic, named.of.partition, &record))))
     }
 }
 
 /// Another record can take an offset after a log has lost its end, so the id has the timestamp too.
-fn plain(
-    secret: ClusterSecret,
-    queue: &QueueDefinition,
-    topic: &Topic,
-    partition: PartitionIndex,
-    record: &Record<'_>,
-) -> QueueRecord {
+fn plain(queue: &QueueDefinition, topic: &Topic, partition: PartitionIndex, record: &Record<'_>) -> QueueRecord {
     let topic_id = topic.public_id().get();
     let timestamp = record.timestamp.millis().to_be_bytes();
-    let hash = secret.derive_id(HASH_KIND, &[queue.name.as_str().as_bytes(), topic_id.as_bytes(), &timestamp]);
+    let hash = PUBLIC_HASH.derive_id(HASH_KIND, &[queue.name.as_str().as_bytes(), topic_id.as_bytes(), &timestamp]);
     let mut id = String::with_capacity(ID_BYTES_MAX);
     // A text can always be written to.
     let _ = write!(id, "{hash:016x}-{partition}-{}", record.offset);

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use tidegate_machines::queues::calls::{Findings, PlannedSource, QueueCall, Reply, ScanPlan};
+use tidegate_machines::queues::calls::{Findings, NO_MEMORY, PlannedSource, QueueCall, Reply, ScanPlan};
 use tidegate_model::error::Error;
-use tidegate_model::metadata::image::{ClusterSecret, Topic};
+use tidegate_model::metadata::image::Topic;
 use tidegate_model::metadata::queue::{Order, QueueDefinition, Start};
 use tidegate_model::queues::{DeadReason, Priority, Scan, ScannedRecord, SourceIndex};
 use tidegate_model::security::Direction;
@@ -39,7 +39,6 @@ const FILTER_TIME: Duration = Duration::from_millis(100);
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// The producer's node has checked a delay by its own clock, which may be ahead by this.
 const CLOCK_SKEW_MS: i64 = 60_000;
-const NO_MEMORY: &str = "the queues of the node, or of its owner, take all their memory";
 const NO_QUOTA: &str = "its user has used up the quota bytes_out_per_second, in which skipped records count";
 /// A round skips what the quota allows in a second. If that exceeds the quota, the next round follows after this time.
 const QUOTA_PAUSE: Duration = Duration::from_secs(4);
@@ -96,7 +95,7 @@ struct Read {
 impl Gateway {
     /// Runs until it is dropped.
     pub(super) async fn scan_queue(&self, queue: &QueueDefinition) {
-        let owner = self.acting_for(queue);
+        let owner = self.accounting_for(queue);
         let mut report = StallReport::new(StallCause::Scan);
         let source = queue.settings.filter.clone();
         let mut filter_memory = owner.limit(LimitKind::Queues).empty_permit();
@@ -139,7 +138,7 @@ impl Gateway {
             let is_short = plan.as_ref().is_some_and(|plan| !scanner.count_memory(plan));
             let waits_long = scanner.is_throttled && scanner.owner.charge(Direction::Out, 0) > LONG_QUOTA_WAIT;
             let detail = is_short.then_some(NO_MEMORY).or(waits_long.then_some(NO_QUOTA)).map(str::to_owned);
-            report.set(self, queue, failure.or(detail)).await;
+            report.set(self, queue, detail.or(failure)).await;
         }
     }
 }
@@ -364,10 +363,9 @@ impl Scanner<'_> {
     async fn judge(&mut self, reads: Vec<Read>) -> Result<Vec<Scan>, Error> {
         let bytes_per_second = self.owner.bytes_within(Direction::Out, Duration::from_secs(1));
         let judge = Judge {
-            secret: self.node.secret()?,
             is_ordered_by_key: self.queue.settings.rules.order == Order::Key,
             filter: self.filter.clone(),
-            now: self.node.now(),
+            now: self.node.clock().bounds().latest,
             skipped_bytes_max: bytes_per_second,
             records_max: ROUND_RECORDS / reads.len().max(1),
             filter_time: FILTER_TIME / u32::try_from(reads.len().max(1)).unwrap_or(u32::MAX),
@@ -394,7 +392,6 @@ fn paused(plan: &ScanPlan) -> Vec<SourceIndex> {
 
 /// Decides what a queue gets to know of each record.
 struct Judge {
-    secret: ClusterSecret,
     is_ordered_by_key: bool,
     filter: Option<Arc<Expression>>,
     now: Timestamp,
@@ -448,7 +445,7 @@ impl Judge {
         let Schedule { deliver_at, expires_at, priority } = schedule.unwrap_or_default();
         Some(ScannedRecord {
             offset: record.offset,
-            key: record.key.filter(|_| self.is_ordered_by_key).map(|key| key_hash(self.secret, topic, key)),
+            key: record.key.filter(|_| self.is_ordered_by_key).map(|key| key_hash(topic, key)),
             priority: priority.and_then(Priority::new).unwrap_or(Priority::DEFAULT),
             due: deliver_at,
             expires: expires_at,

@@ -123,9 +123,8 @@ impl Gateway {
         }
 
         // Each worker needs the right on each topic. Whoever has set up dead letters or pushes has chosen the topics.
-        let is_plain = |settings: &QueueSettings| settings.dead_letter_topic.is_none() && settings.push.is_none();
         let queue = self.queue_to_work(name)?;
-        if !is_plain(&queue.settings) || queue.owner != self.owner() {
+        if queue.settings.has_destination() || queue.owner != self.owner() || self.has_scope() {
             self.authorize(Operation::AlterConfigs, Resource::group(name.as_str()))?;
         }
         let with_added =

@@ -268,6 +268,7 @@ impl Gateway {
         let hash =
             |key: &str| Uuid::from_u64_pair(half(key, b"high").cast_unsigned(), half(key, b"low").cast_unsigned());
         Ok(Ask {
+            credential: self.credential(),
             holder: shortened(&request.worker),
             request: own_key.as_deref().map_or_else(Uuid::new_v4, hash).as_u128(),
             max_records: request.max_records,
@@ -310,7 +311,7 @@ impl Gateway {
         self.authorize_sources(&queue, &worked.sources)?;
 
         let receipts = Receipts { secret: self.secret()?, queue: queue.id };
-        let mut reader = Reader::new(self, &queue, &worked.sources)?;
+        let mut reader = Reader::new(self, &queue, &worked.sources);
         let mut settlements = Vec::new();
         let mut rest = worked.grant.as_slice();
         let mut failure = None;

@@ -201,6 +201,10 @@ impl Gateway {
         query: Option<OffsetQuery>,
     ) -> Result<OffsetAnswer, Error> {
         self.authorize(Operation::Describe, Resource::topic(topic.name.as_str()))?;
+        if matches!(query, Some(OffsetQuery::Timestamp(_) | OffsetQuery::MaxTimestamp)) && self.read_filter().is_some()
+        {
+            self.refuse_record_rules("look up timestamps, because its filter may hide the record")?;
+        }
         let partition = self.open(topic, partition).await?;
         answer(&partition, query).await.map_err(|error| self.broker.fetch_context().explain(&partition, error))
     }

@@ -19,6 +19,7 @@ use tidegate_model::security::{
 };
 use tidegate_types::Timestamp;
 
+use super::revocation::Revoked;
 use crate::gateway::Gateway;
 use crate::gateway::topics::violation;
 
@@ -190,9 +191,9 @@ impl Gateway {
     ///
     /// # Errors
     /// [`AccessError`], or the error of the quorum.
-    pub async fn delete_user(&self, principal: Principal) -> Result<(), Error> {
+    pub async fn delete_user(&self, principal: Principal) -> Result<Revoked, Error> {
         self.authorize_administrator()?;
-        self.change_accounts(AccountChange::DeleteUser(principal)).await
+        self.revoke(AccountChange::DeleteUser(principal)).await
     }
 
     /// Makes a new secret.
@@ -335,7 +336,9 @@ impl Gateway {
     }
 
     async fn store_token(&self, token: Token, secret: TokenSecret) -> Result<(Token, TokenSecret), Error> {
-        self.change_accounts(AccountChange::CreateToken(token.clone())).await?;
+        let is_time_sure = token.created_at <= self.clock().bounds().earliest;
+        let create = if is_time_sure { AccountChange::CreateToken } else { AccountChange::CreateTokenOnly };
+        self.change_accounts(create(token.clone())).await?;
         Ok((token, secret))
     }
 
@@ -382,14 +385,14 @@ impl Gateway {
     ///
     /// # Errors
     /// [`AccessError::TokenNotFound`], also for a token of somebody else; the error of the quorum.
-    pub async fn revoke_token(&self, id: TokenId) -> Result<(), Error> {
+    pub async fn revoke_token(&self, id: TokenId) -> Result<Revoked, Error> {
         self.check_credential()?;
         let accounts = self.accounts();
         let is_own = accounts.token(id).is_some_and(|token| self.owns(&accounts, &self.identity(), token));
         if !is_own && self.authorize_administrator().is_err() {
             return Err(AccessError::TokenNotFound.into());
         }
-        self.change_accounts(AccountChange::RevokeToken(id)).await
+        self.revoke(AccountChange::RevokeToken(id)).await
     }
 
     /// Removes and adds ACLs, all or none. Returns those that were added and those that were removed, as far as this

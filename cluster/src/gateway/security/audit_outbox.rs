@@ -41,7 +41,11 @@ impl Gateway {
         let change = Box::new(change);
         if let Some(request) = &self.request {
             let id = Uuid::new_v4();
-            let created = if let AccountChange::CreateToken(token) = &*change { Some(token.id()) } else { None };
+            let created = if let AccountChange::CreateToken(token) | AccountChange::CreateTokenOnly(token) = &*change {
+                Some(token.id())
+            } else {
+                None
+            };
             let json = self.encode_event(request.kind, id, (request.describe)(created));
             let event = AuditEvent { id, kind: request.kind, owner: self.caller().clone(), json };
 

@@ -5,4 +5,5 @@ pub(super) mod accounts;
 mod audit;
 mod audit_outbox;
 mod record_rules;
+pub(super) mod revocation;
 pub(super) mod usage;

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use tidegate_model::error::Error;
 use tidegate_model::security::{AccessError, Identity, Scope};
+use tidegate_types::acl::scoped::ScopeRule;
 
 use crate::gateway::Gateway;
 use crate::peer::message::json;
@@ -45,13 +46,29 @@ impl Gateway {
         Err(AccessError::forbidden("the new credential must have the same scope.writes and scope.filter").into())
     }
 
-    /// The `Idempotency-Key` of a request as the cluster knows it. The pages of one backend share a principal, so one
-    /// page could otherwise use up the keys of another.
+    /// An idempotency key or a producer name of the caller. Each scope has its own, so that a page can neither probe
+    /// nor use up those of its backend. A renewed token with the same scope keeps them.
     pub(in crate::gateway) fn own_key(&self, key: &str) -> String {
-        match self.record_rules() {
-            Some(rules) => format!("{key}\0{}", String::from_utf8_lossy(&rules)),
+        match &self.identity().scope {
+            Some(scope) => format!("{key}\0{}", String::from_utf8_lossy(&json(scope))),
             None => key.to_owned(),
         }
+    }
+
+    pub(in crate::gateway) fn has_scope(&self) -> bool {
+        !self.is_trusted() && self.identity().scope.is_some()
+    }
+
+    /// Refuses a token with a scope unless `rule` says how the operation treats one. Each front end calls this for each
+    /// request, so that a new operation is closed to such tokens until somebody has thought about them.
+    ///
+    /// # Errors
+    /// [`Error::Access`].
+    pub fn require_scope_rule(&self, rule: impl FnOnce() -> Option<ScopeRule>) -> Result<(), Error> {
+        if self.has_scope() && matches!(rule(), None | Some(ScopeRule::Refused)) {
+            return Err(AccessError::forbidden("a token with a scope cannot use this operation").into());
+        }
+        Ok(())
     }
 
     fn record_rules(&self) -> Option<Vec<u8>> {

@@ -111,6 +111,9 @@ impl Gateway {
                 }
             }
             Err(CommandRejection::TopicExists) => Err(Error::TopicExists(new.name)),
+            Err(refused @ CommandRejection::CompactedDeadLetters) => {
+                Err(violation("/config/cleanup.policy", "compacted-topic", refused.to_string()))
+            }
             Err(refused @ (CommandRejection::VersionTooLow { .. } | CommandRejection::TooManyQueuePartitions)) => {
                 Err(Error::ClusterChangeRefused(refused.to_string()))
             }
@@ -176,6 +179,9 @@ impl Gateway {
                 let detail = format!("somebody else has changed the number of partitions to {actual}");
                 Err(violation("/partitions", "partitions-changed", detail))
             }
+            Err(refused @ CommandRejection::CompactedDeadLetters) => {
+                Err(violation("/config/cleanup.policy", "compacted-topic", refused.to_string()))
+            }
             Err(refused @ (CommandRejection::VersionTooLow { .. } | CommandRejection::TooManyQueuePartitions)) => {
                 Err(Error::ClusterChangeRefused(refused.to_string()))
             }
@@ -222,7 +228,6 @@ impl Gateway {
         let partition_count = topic.partition_count();
         let count = added_partitions(partition_count, change.partitions)?.len();
         let (set, unset) = split_configs(change.config)?;
-        self.check_keeps_dead_letters(&topic.name, &set)?;
         self.check_chosen(chosen.as_ref(), count, topic.replication_factor)?;
 
         let added = chosen.unwrap_or_else(|| self.place_replicas(Some(topic.id), count, topic.replication_factor));

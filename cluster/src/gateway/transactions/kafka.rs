@@ -85,7 +85,7 @@ impl Gateway {
             partitions.push(self.coordinator(group).await?);
         }
 
-        let add = KafkaCall::Add { producer: client.producer, partitions, group };
+        let add = KafkaCall::Add { producer: client.producer, partitions, group, credential: self.credential() };
         self.ask_here(&client.name, add, Some(connection)).await.map(drop)
     }
 
@@ -144,7 +144,7 @@ impl Gateway {
         let call = if keeps_epoch {
             KafkaCall::Verify { producer, partitions }
         } else {
-            KafkaCall::Add { producer, partitions, group }
+            KafkaCall::Add { producer, partitions, group, credential: self.credential() }
         };
 
         let at = self.coordinator_of_name(&name).await?;

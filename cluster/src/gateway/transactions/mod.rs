@@ -20,7 +20,7 @@ use tidegate_machines::transactions::{
 use tidegate_model::error::{AbortReason, Error, TransactionError};
 use tidegate_model::log_state::PartitionRef;
 use tidegate_model::metadata::image::Topic;
-use tidegate_model::security::{Operation, Resource};
+use tidegate_model::security::{AccessError, Operation, Resource};
 use tidegate_model::tasks;
 use tidegate_types::topic_config::Durability;
 use tidegate_types::{ErrorCode, PartitionIndex, SideEffects, Timestamp, TransactionId, TransactionalId};
@@ -197,6 +197,11 @@ impl Gateway {
     /// [`Error::Invalid`], [`Error::ProducerFenced`], [`Error::Overloaded`], [`Error::LeaderUnavailable`].
     pub async fn begin_transaction(&self, options: TransactionOptions) -> Result<BegunTransaction, Error> {
         self.authorize_producer()?;
+        if options.name.is_none() && self.has_scope() {
+            let detail = "an open transaction delays all readers of its partitions, so a token with a scope needs a \
+                          transactional_id from scope.transactional_ids";
+            return Err(AccessError::forbidden(detail).into());
+        }
         let timeout = self.check_options(&options, Duration::from_secs(30))?;
         let at = self.choose_coordinator(&*self.transactions_topic().await?, &options, None, step::random());
 
@@ -265,6 +270,7 @@ impl Gateway {
     /// # Errors
     /// [`Error::Transaction`]; [`Error::WriteTimeout`] if the outcome is not known.
     pub async fn commit_transaction(&self, id: TransactionId, steps: u32) -> Result<CommittedTransaction, Error> {
+        self.check_credential()?;
         let commit = Call::Commit { id, access: self.own(), steps };
         match self.ask(&self.coordinator_of(id)?, commit).await.map_err(with_effects)? {
             Reply::Ended(ended) => Ok(CommittedTransaction::of(&ended)),
@@ -363,7 +369,7 @@ impl Gateway {
         let identity = self.identity();
         let hash = |scope| Some(self.metadata().image.secret?.derive_id(1 << 62, &[b"scope", &json(scope)]));
         let scope = identity.scope.as_ref().map(|scope| hash(scope).unwrap_or_default());
-        Access { caller: self.owner(), scope, reaches_all: false }
+        Access { caller: self.owner(), scope, credential: self.credential(), reaches_all: false }
     }
 
     fn request_key(&self, key: &str, step: &TransactionStep) -> Result<RequestKey, Error> {

@@ -123,8 +123,9 @@ impl Partition {
             Some((batches, next)) => {
                 let arrival =
                     (from < now.high_watermark).then(|| self.reader.last_arrival(next.saturating_sub(1))).flatten();
-                let age_ms = arrival
-                    .and_then(|arrival| u64::try_from(self.context.clock.wall().millis() - arrival.millis()).ok());
+                let age_ms = arrival.and_then(|arrival| {
+                    u64::try_from(self.context.clock.moment().wall.millis() - arrival.millis()).ok()
+                });
                 (
                     ReplicaResponse::Batches {
                         log_start,

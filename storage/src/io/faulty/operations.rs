@@ -127,7 +127,8 @@ impl Io for Faulty {
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        if path.extension().is_some_and(|extension| extension == "log") {
+        let exists = self.state().node(path).is_ok();
+        if exists && path.extension().is_some_and(|extension| extension == "log") {
             self.stall(|plan| plan.segment_removal_delay);
         }
         let mut state = self.state();

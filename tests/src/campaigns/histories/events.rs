@@ -294,15 +294,10 @@ impl<C: Load> Scene<C> {
         for minutes in [15, -15, 0] {
             self.progress()?;
             self.note(&format!("the clock is {minutes} minutes ahead"));
+            let jumps = || self.nodes.log(victim).matches("clock has jumped").count();
+            let before = jumps();
             clock.set_ahead(minutes)?;
-            self.nodes.until("the node has the new time", || {
-                let target = format!("/v1/topics/{BRIEF}/records");
-                let record = json!({"records": [{"key": self.doomed_key(), "value": 1}]});
-                let answer = self.nodes.at.call(victim, "POST", &target, &record).ok()?.json();
-                let now = std::time::UNIX_EPOCH.elapsed().ok()?.as_secs().cast_signed();
-                let ahead = answer["results"][0]["timestamp"].as_i64()? / 1_000 - now;
-                (ahead.abs_diff(i64::from(minutes) * 60) < 60).then_some(())
-            })?;
+            self.nodes.until("the node has the new time", || (jumps() > before).then_some(()))?;
             sleep(self.hold / 3);
         }
         self.begin(Restart, victim)?;

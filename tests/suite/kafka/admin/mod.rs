@@ -3,6 +3,7 @@
 mod accounts;
 mod configs;
 mod replicas;
+mod scopes;
 mod topics;
 
 use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};

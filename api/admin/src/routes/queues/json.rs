@@ -226,6 +226,10 @@ pub(super) struct QueueDetail {
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     runs_as: Option<String>,
+    /// True if its pushes and dead letters have stopped, because the credential that set them up has ended.
+    #[schema(required = false)]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    credential_ended: bool,
     #[schema(value_type = QueueStatus, required = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     status: Option<QueueStatus>,
@@ -441,7 +445,8 @@ impl QueueDetail {
             push,
             signing_secret: None,
             created_at: queue.created_at.millis(),
-            runs_as: queue.runs_as.as_ref().filter(|_| sees_configs).map(|it| it.principal.to_string()),
+            runs_as: queue.runs_as.as_ref().filter(|_| sees_configs).map(|it| it.credential.principal.to_string()),
+            credential_ended: caller.has_credential_ended(queue),
             status: figures.map(QueueStatus::from),
         }
     }

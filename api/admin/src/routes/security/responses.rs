@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 
 use serde::Serialize;
+use tidegate_cluster::Revoked;
 use tidegate_model::security::{self, NamePattern, Operation, Token, TokenKind, TokenSecret};
 use utoipa::ToSchema;
 
@@ -203,6 +204,28 @@ impl TokenDetail {
             scope: token.scope.as_ref().map(Into::into),
             rate: Some(&token.rate).filter(|rate| !rate.is_empty()).map(Into::into),
             can_mint: token.can_mint,
+        }
+    }
+}
+
+/// What has stopped together with a credential.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(example = json!({"stalled_queues": ["hooks"], "aborted_transactions": []}))]
+pub(super) struct Revocation {
+    /// The queues whose pushes and dead letters wait until a caller sets `push` or `dead_letter_topic` again.
+    stalled_queues: Vec<String>,
+    /// The transactions that were open, and are aborted. Absent if a coordinator has not answered in time; its
+    /// transactions are aborted all the same.
+    #[schema(nullable = false)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    aborted_transactions: Option<Vec<String>>,
+}
+
+impl From<Revoked> for Revocation {
+    fn from(Revoked { queues, transactions }: Revoked) -> Self {
+        Self {
+            stalled_queues: queues.iter().map(ToString::to_string).collect(),
+            aborted_transactions: transactions.map(|all| all.iter().map(ToString::to_string).collect()),
         }
     }
 }

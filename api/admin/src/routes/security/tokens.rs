@@ -23,6 +23,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::requests::{CreateToken, read_principal};
+use super::responses::Revocation;
 use super::responses::{ScopeDetail, TokenDetail};
 
 const LIFETIME_DEFAULT_MS: u64 = 600_000;
@@ -159,11 +160,14 @@ async fn list_tokens(state: ApiState, Query(query): Query<ListTokensQuery>) -> R
 /// an administrator revokes any.
 #[utoipa::path(
     delete, path = "/v1/security/tokens/{token_id}", operation_id = "revokeToken", tag = "security", params(TokenPath),
-    responses((status = 204, description = "The token is revoked"))
+    responses((status = 200, description = "The token is revoked", body = Revocation))
 )]
-async fn revoke_token(state: ApiState, path: TokenPath, _: Query<NoParameters>) -> Result<StatusCode, ApiError> {
-    state.gateway()?.revoke_token(path.token_id).await?;
-    Ok(StatusCode::NO_CONTENT)
+async fn revoke_token(
+    state: ApiState,
+    path: TokenPath,
+    _: Query<NoParameters>,
+) -> Result<JsonBody<Revocation>, ApiError> {
+    Ok(JsonBody(state.gateway()?.revoke_token(path.token_id).await?.into()))
 }
 
 /// A ticket to make.
@@ -302,7 +306,7 @@ async fn delete_session(
         state.config().auth.as_ref().and_then(|auth| TokenSecret::parse(cookie(&headers, &auth.cookie_name)?))
     {
         match gateway.revoke_token(secret.id()).await {
-            Ok(()) | Err(Error::Access(AccessError::TokenNotFound)) => {}
+            Ok(_) | Err(Error::Access(AccessError::TokenNotFound)) => {}
             Err(error) => return Err(error.into()),
         }
     }

@@ -15,6 +15,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::requests::{CreateToken, Rate, read_principal};
+use super::responses::Revocation;
 use super::responses::{RateDetail, TokenDetail};
 use super::tokens::created;
 
@@ -168,11 +169,14 @@ async fn put_user(
 /// rights.
 #[utoipa::path(
     delete, path = "/v1/security/users/{user}", operation_id = "deleteUser", tag = "security", params(UserPath),
-    responses((status = 204, description = "The user is deleted"))
+    responses((status = 200, description = "The user is deleted", body = Revocation))
 )]
-async fn delete_user(state: ApiState, path: UserPath, _: Query<NoParameters>) -> Result<StatusCode, ApiError> {
-    state.gateway()?.delete_user(existing(&path)?).await?;
-    Ok(StatusCode::NO_CONTENT)
+async fn delete_user(
+    state: ApiState,
+    path: UserPath,
+    _: Query<NoParameters>,
+) -> Result<JsonBody<Revocation>, ApiError> {
+    Ok(JsonBody(state.gateway()?.delete_user(existing(&path)?).await?.into()))
 }
 
 /// Make an API key

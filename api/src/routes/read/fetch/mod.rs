@@ -86,7 +86,12 @@ pub(crate) async fn fetch_records(
     let rack = query.rack.clone();
     let gateway = state.gateway()?;
     let of_token = gateway.read_filter();
-    let filter = query.take_filter().compile_with(of_token.as_deref(), gateway.limit(LimitKind::Filters), '?')?;
+    let filter = query.take_filter().compile_with(
+        of_token.as_deref(),
+        gateway.limit(LimitKind::Filters),
+        gateway.clock(),
+        '?',
+    )?;
     let (mut fetch, page_limits) = query.into_request(filter, state.limits())?;
     let topic = partition_of(gateway, path.topic.as_str(), path.partition)?;
     let start = match cursor {

@@ -305,6 +305,7 @@ pub(super) async fn answer(
     request: &PeerRequest,
 ) -> Result<Bytes, PeerError> {
     match request.kind {
+        Kind::RaftVote if contacts.is_forked() => Err(stopped("its metadata differs from that of the controller")),
         Kind::RaftVote => {
             let call: VoteCall = parse(&request.body)?;
             check_candidate(raft, request.from, call.last)?;
@@ -348,17 +349,15 @@ fn hear_leader(
     vote: Vote<u64>,
     ids: impl IntoIterator<Item = LogId<u64>>,
 ) -> Result<bool, PeerError> {
-    if vote < raft.server_metrics().borrow().vote {
+    if vote < raft.server_metrics().borrow().vote && !contacts.is_forked() {
         return Ok(false);
     }
 
     let applied = raft.data_metrics().borrow().last_applied;
     let replaces =
         |id: LogId<u64>| applied.is_some_and(|applied| id.index <= applied.index && id.leader_id > applied.leader_id);
-    if ids.into_iter().any(replaces) && contacts.note_fork() {
-        tracing::error!(
-            "the controller lacks metadata that this node has applied; this node keeps it, and serves no requests"
-        );
+    if ids.into_iter().any(replaces) {
+        contacts.note_fork();
     }
     if contacts.is_forked() {
         return Err(stopped("its metadata differs from that of the controller"));

@@ -155,6 +155,11 @@ impl RaftQuorum {
         self.network.contacts.is_forked()
     }
 
+    /// Stops following the controller, because it has another history.
+    pub(crate) fn note_fork(&self) {
+        self.network.contacts.note_fork();
+    }
+
     /// Waits until the store has failed. Returns the cause. Only a new start of the node helps then.
     pub async fn until_failed(&self) -> String {
         let mut changes = self.raft.metrics();

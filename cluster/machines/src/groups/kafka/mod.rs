@@ -20,11 +20,25 @@ mod describe;
 mod mixed;
 
 use tidegate_model::error::{Error, MemberError};
+use tidegate_model::security::Credential;
 use tidegate_model::security::principal::Principal;
 use tidegate_types::{GroupId, MemberId};
 
 use super::all_groups::{GroupCoordinator, Step};
 use super::kafka_calls::{KafkaCall, KafkaMember, KafkaReply};
+
+impl KafkaCall {
+    /// The member that joins or sends a heartbeat.
+    pub(super) fn member(&self) -> Option<MemberId> {
+        match self {
+            Self::Join { join, new_id } if join.member_id.is_empty() => Some(new_id.clone()),
+            Self::Join { join, .. } => MemberId::new(&join.member_id).ok(),
+            Self::Heartbeat(named) => MemberId::new(&named.member_id).ok(),
+            Self::Consumer(beat) => MemberId::new(&beat.member.member_id).ok(),
+            Self::Sync(_) | Self::Leave(_) | Self::Describe => None,
+        }
+    }
+}
 
 impl GroupCoordinator {
     /// Decides a call of a Kafka client.
@@ -54,6 +68,32 @@ impl GroupCoordinator {
             }
             KafkaCall::Consumer(beat) => self.consumer_heartbeat(step, id, beat, caller).map(KafkaReply::Consumer),
             KafkaCall::Describe => Ok(KafkaReply::Described(self.describe_for_kafka(id))),
+        }
+    }
+
+    fn has_member(&self, id: &GroupId, member: &MemberId) -> bool {
+        self.groups.get(id).is_some_and(|group| {
+            group.subscriptions.contains_key(member)
+                || group.barrier.as_ref().is_some_and(|it| it.members.contains_key(member))
+        })
+    }
+
+    pub(super) fn note_credential(&mut self, id: &GroupId, member: MemberId, credential: Option<Credential>) {
+        if let Some(credential) = credential.filter(|_| self.has_member(id, &member)) {
+            self.credentials.insert((id.clone(), member), credential);
+        }
+    }
+
+    /// Removes the members of any protocol whose credential was revoked, and forgets those that have left.
+    pub(super) fn remove_revoked(&mut self, step: &mut Step) {
+        for ((group, member), credential) in std::mem::take(&mut self.credentials) {
+            if !step.is_revoked(Some(&credential)) {
+                self.note_credential(&group, member, Some(credential));
+                continue;
+            }
+            if self.leave(step, &group, &member) {
+                tracing::info!(%group, %member, "the credential of a member was revoked, so it leaves its group");
+            }
         }
     }
 

@@ -175,7 +175,7 @@ impl Simulation {
     }
 
     fn step<T>(&mut self, act: impl FnOnce(&mut GroupCoordinator, &mut Step) -> T) -> T {
-        let mut step = Step { now: self.now, wall: Timestamp::from_millis(1), records: Vec::new() };
+        let mut step = Step::new(self.now, Timestamp::from_millis(1));
         let result = act(&mut self.coordinator, &mut step);
         self.log.extend(plain(&step).map(|(group, record)| encode(group, record)));
         result

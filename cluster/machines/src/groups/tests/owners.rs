@@ -10,7 +10,7 @@ use crate::groups::all_groups::{GroupCoordinator, Step};
 use crate::groups::{GroupCall, OffsetCommit};
 
 fn step() -> Step {
-    Step { now: Instant::now(), wall: Timestamp::from_millis(0), records: Vec::new() }
+    Step::new(Instant::now(), Timestamp::from_millis(0))
 }
 
 fn group(number: usize) -> GroupId {
@@ -20,6 +20,7 @@ fn group(number: usize) -> GroupId {
 /// The empty name stands for a node without accounts.
 fn join(user: &str, number: usize, index: usize) -> GroupCall {
     GroupCall::Join {
+        credential: None,
         group: group(number),
         member: member(index),
         presented: None,

@@ -139,10 +139,8 @@ fn unused_groups_expire() {
     let image = Arc::new(MetadataImage { config: Some(config), ..MetadataImage::clone(&image(1)) });
     let group = GroupId::new("g").unwrap();
     let begin = Instant::now();
-    let at = |minute: u32| Step {
-        now: begin + Duration::from_mins(minute.into()),
-        wall: Timestamp::from_millis(i64::from(minute) * MINUTE),
-        records: Vec::new(),
+    let at = |minute: u32| {
+        Step::new(begin + Duration::from_mins(minute.into()), Timestamp::from_millis(i64::from(minute) * MINUTE))
     };
     let mut log = Vec::new();
     let mut record = |step: Step| log.extend(super::plain(&step).map(|(_, record)| (record.clone(), step.wall)));

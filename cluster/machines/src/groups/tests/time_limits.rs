@@ -104,6 +104,7 @@ fn offsets_of_a_dropped_topic_expire() {
             simulation.replace_coordinator();
             simulation.step(|coordinator, step| {
                 step.wall = Timestamp::from_millis(minute * 60_000);
+                step.time_for_ages = step.wall;
                 coordinator.refresh(Arc::clone(&image), step);
                 coordinator
                     .join(step, (&group, &member(0)), None, &GroupSubscription { topics, ..subscription(0) }, &[])

@@ -143,7 +143,7 @@ impl MetadataState {
             Cmd::Accounts(change) => self.change_accounts(change, changes)?,
             Cmd::AuditedAccounts { change, event } => self.change_audited(index, change, event, changes)?,
             Cmd::AuditWritten { kind, through } => self.remove_written(*kind, *through, changes),
-            Cmd::PutQueue(queue) => changes.add(self.put_queue(queue)?),
+            Cmd::PutQueue(queue) => self.put_queue(queue, changes)?,
             Cmd::DeleteQueue { id } => changes.add(self.delete_queue(*id)?),
         }
         Ok(())
@@ -292,6 +292,7 @@ impl MetadataState {
             return Err(CommandRejection::TopicExists);
         }
         self.check_growth_of_queues(&topic, assignments.len())?;
+        self.protect_dead_letters(&mut topic)?;
 
         let id = topic.id;
         changes.add(MetadataKey::Topic(id));
@@ -312,6 +313,7 @@ impl MetadataState {
         let mut topic = Topic::clone(self.topic(id).ok_or(CommandRejection::TopicNotFound)?);
         change(&mut topic.overrides, set, unset);
         topic.config = records::typed(&self.image.topic_defaults, &topic.overrides);
+        self.protect_dead_letters(&mut topic)?;
         if !added.is_empty() {
             if topic.partition_count() != partition_count {
                 return Err(CommandRejection::PartitionsChanged { actual: topic.partition_count() });
@@ -378,6 +380,9 @@ impl MetadataState {
         self.image_mut().accounts = Arc::new(accounts);
         changes.keys.extend(keys.into_iter().map(MetadataKey::Account));
 
+        if matches!(change, AccountChange::PutUser { .. } | AccountChange::Import(_)) {
+            self.bind_queues_to_users(changes);
+        }
         if let AccountChange::DeleteUser(user) = change {
             self.unbind_producers(user, changes);
         }

@@ -7,10 +7,13 @@ use tidegate_model::metadata::image::Topic;
 use tidegate_model::metadata::queue::{PARTITIONS_PER_QUEUE, QUEUES_MAX, QueueDefinition, QueueId};
 use tidegate_storage::kv::MetadataKey;
 
-use super::MetadataState;
+use super::{Changes, MetadataState};
+use crate::metadata::records;
+
+const POLICY: &str = "cleanup.policy";
 
 impl MetadataState {
-    pub(super) fn put_queue(&mut self, queue: &QueueDefinition) -> Result<MetadataKey, CommandRejection> {
+    pub(super) fn put_queue(&mut self, queue: &QueueDefinition, changes: &mut Changes) -> Result<(), CommandRejection> {
         let follows = match self.image.queues.get(&queue.name) {
             Some(known) => known.id == queue.id && known.revision.checked_add(1) == Some(queue.revision),
             None => queue.revision == 0,
@@ -31,8 +34,48 @@ impl MetadataState {
             return Err(CommandRejection::DeadLetterTopicInUse);
         }
 
+        let topic = topic.as_ref().and_then(|name| self.image.topic(name.as_str())).cloned();
+        if topic.as_ref().is_some_and(|topic| topic.config.cleanup_policy.compact) {
+            return Err(CommandRejection::CompactedDeadLetters);
+        }
+
         self.insert_queue(queue.clone());
-        Ok(MetadataKey::Queue(queue.name.to_string()))
+        changes.add(MetadataKey::Queue(queue.name.to_string()));
+        if let Some(mut topic) = topic.filter(|topic| !topic.overrides.contains_key(POLICY)) {
+            self.protect_dead_letters(Arc::make_mut(&mut topic))?;
+            changes.add(MetadataKey::Topic(topic.id));
+            self.put_topic(topic);
+        }
+        Ok(())
+    }
+
+    /// Binds the queues that ran as a mere name to the user that now has it, so that they stop when it is deleted.
+    pub(super) fn bind_queues_to_users(&mut self, changes: &mut Changes) {
+        let bound = |queue: &Arc<QueueDefinition>| {
+            let unbound = queue.runs_as.as_ref().filter(|it| it.credential.user_since.is_none())?;
+            let user = self.image.accounts.user(&unbound.credential.principal)?;
+            let mut queue = QueueDefinition { revision: queue.revision + 1, ..QueueDefinition::clone(queue) };
+            queue.runs_as.as_mut()?.credential.user_since = Some(user.created_at);
+            Some(queue)
+        };
+        for queue in Vec::from_iter(self.image.queues.values().filter_map(bound)) {
+            changes.add(MetadataKey::Queue(queue.name.to_string()));
+            self.insert_queue(queue);
+        }
+    }
+
+    /// Gives a topic with dead letters a `cleanup.policy` of its own, so that no default of the cluster compacts it.
+    pub(super) fn protect_dead_letters(&self, topic: &mut Topic) -> Result<(), CommandRejection> {
+        let uses_topic = |queue: &Arc<QueueDefinition>| queue.settings.dead_letter_topic.as_ref() == Some(&topic.name);
+        if !self.image.queues.values().any(uses_topic) {
+            return Ok(());
+        }
+
+        let policy = topic.config.cleanup_policy;
+        let pinned = if policy.delete || policy.compact { "delete" } else { "" };
+        topic.overrides.entry(POLICY.to_owned()).or_insert_with(|| pinned.to_owned());
+        topic.config = records::typed(&self.image.topic_defaults, &topic.overrides);
+        if topic.config.cleanup_policy.compact { Err(CommandRejection::CompactedDeadLetters) } else { Ok(()) }
     }
 
     /// Checks that the queues of a topic have room for its `added` partitions. They may grow to twice the limit for new

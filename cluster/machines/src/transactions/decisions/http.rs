@@ -11,7 +11,7 @@ use crate::transactions::calls::{Access, Begin, Ended, NamedProducer, Reply, Req
 use crate::transactions::state::{ENTRY_BYTES, Holder, PARTITION_BYTES, PARTITIONS_MAX, Phase, Producer, Transaction};
 
 /// The node that writes a step has checked its caller at the begin of the step.
-const WRITER: Access = Access { caller: None, scope: None, reaches_all: true };
+const WRITER: Access = Access { caller: None, scope: None, credential: None, reaches_all: true };
 /// The longest time for one step of a long transaction.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -40,7 +40,8 @@ fn outcome(ended: Ended, waits_for: Option<TransactionalId>) -> Decision {
 
 impl Transactions {
     pub(super) fn begin_transaction(&mut self, begin: Begin, step: &mut Step) -> Result<Decision, Error> {
-        let Begin { access: Access { caller: owner, scope, .. }, name, timeout, key, write, follows } = begin;
+        let Begin { access: Access { caller: owner, scope, credential, .. }, name, timeout, key, write, follows } =
+            begin;
         let attempt = write.as_ref().map(|write| write.attempt);
         if let Some(earlier) = key.map(|key| self.find_key(key, attempt)).transpose()?.flatten() {
             return Ok(earlier);
@@ -62,6 +63,7 @@ impl Transactions {
         let id = self.open(&name, timeout, step, |transaction| {
             transaction.owner = owner;
             transaction.scope = scope;
+            transaction.credential = credential;
             transaction.key = key;
             if let Some(write) = write {
                 transaction.id.is_single_request = true;
@@ -158,6 +160,7 @@ impl Transactions {
             let bytes = write.partitions().count() * PARTITION_BYTES + write.result_bytes();
             self.producers.check_room(owner.as_ref(), bytes, false)?;
             self.change_transaction(&name, |open| {
+                open.credential.clone_from(&access.credential);
                 open.step_deadline = Some(step.now + STEP_TIMEOUT);
                 open.begin_step(write);
             });
@@ -290,8 +293,7 @@ impl Transactions {
         let found = match self.known(id) {
             Some(found) => Some(found).filter(|found| match found {
                 Found::Open { open, .. } => access.allows(open.owner.as_ref(), open.scope),
-                // No call changes it any more.
-                Found::Decided { ended, .. } => access.allows(ended.owner.as_ref(), access.scope),
+                Found::Decided { ended, .. } => access.allows(ended.owner.as_ref(), ended.scope),
             }),
             None if self.outcomes.would_have(id, step.wall) => {
                 Some(Found::Decided { ended: Ended::lost(id), waits_for: None })

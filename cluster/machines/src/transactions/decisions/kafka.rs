@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tidegate_model::error::{AbortReason, Error, TransactionError, Violation};
 use tidegate_model::log_state::PartitionRef;
+use tidegate_model::security::Credential;
 use tidegate_model::security::principal::Principal;
 use tidegate_types::{GroupId, Outcome, ProducerEpoch, TransactionalId};
 
@@ -39,8 +40,8 @@ impl Transactions {
                 if self.has_ended(name, producer, outcome, keeps_epoch)? => {}
             _ if self.is_ending(name) => return Ok(Reply::Busy.after(name)),
             KafkaCall::Init { owner, timeout, presented } => return self.init(name, owner, timeout, presented, step),
-            KafkaCall::Add { producer, partitions, group } => {
-                self.add(name, producer, &partitions, group, step)?;
+            KafkaCall::Add { producer, partitions, group, credential } => {
+                self.add(name, producer, &partitions, group, credential, step)?;
                 let request = connection.map(|it| LastRequest { connection: Some(it.number), not_after: step.now });
                 self.producers.change(name, |producer| producer.last_request = request.or(producer.last_request));
             }
@@ -53,7 +54,9 @@ impl Transactions {
                 match self.held_by(name, producer)?.open() {
                     Some(_) => {}
                     // The client does not know whether its transaction has begun. An empty one raises its epoch.
-                    None if outcome == Outcome::Abort && !keeps_epoch => self.add(name, producer, &[], None, step)?,
+                    None if outcome == Outcome::Abort && !keeps_epoch => {
+                        self.add(name, producer, &[], None, None, step)?
+                    }
                     None => return Err(TransactionError::NotOpen.into()),
                 }
                 if keeps_epoch && let Some(seal) = self.keep_epoch(name, sealed, connection)? {
@@ -121,6 +124,7 @@ impl Transactions {
         presented: ProducerEpoch,
         partitions: &[PartitionRef],
         group: Option<GroupId>,
+        credential: Option<Credential>,
         step: &mut Step,
     ) -> Result<(), Error> {
         let producer = self.held_by(name, presented)?;
@@ -147,6 +151,7 @@ impl Transactions {
         self.change_transaction(name, |open| {
             open.add(partitions);
             open.groups.extend(group);
+            open.credential = credential;
             open.seal_round = None;
         });
         // The record lists all partitions, so it can be much larger than the request.

@@ -145,7 +145,7 @@ impl Transactions {
             self.producers.change(&name, |Producer { transaction, timeout, last_request, .. }| {
                 *last_request = Some(LastRequest { connection: None, not_after: step.now });
                 if let Some(open) = transaction.as_mut().filter(|it| it.phase == Phase::Open) {
-                    open.deadline = Some(step.now + timeout.saturating_sub(age(open.id.begun_at, step.wall)));
+                    open.deadline = Some(step.now + timeout.saturating_sub(age(open.id.begun_at, step.earliest)));
                 }
             });
             self.send_markers(&name);
@@ -154,7 +154,7 @@ impl Transactions {
         self.expire(step);
     }
 
-    /// Aborts the transactions whose step was being written by a node that is gone.
+    /// Aborts the transactions whose step was being written by a node that is gone, or whose credential was revoked.
     pub(super) fn refresh(&mut self, image: &MetadataImage, step: &mut Step) {
         let is_gone = |write: &Write| {
             let node = image.nodes.get(&write.node).filter(|node| Some(node.since) > write.online_since);
@@ -163,6 +163,13 @@ impl Transactions {
         };
         for name in self.producers.names(|it| it.open().and_then(|open| open.writing.as_ref()).is_some_and(is_gone)) {
             self.decide(&name, Some(AbortReason::StepFailed), step);
+        }
+        self.abort_revoked(step);
+    }
+
+    fn abort_revoked(&mut self, step: &mut Step) {
+        for name in self.producers.names(|it| step.is_revoked(it.open().and_then(|open| open.credential.as_ref()))) {
+            self.decide(&name, Some(AbortReason::Revoked), step);
         }
     }
 
@@ -225,7 +232,10 @@ impl Transactions {
 
         self.cleanup_at = Some(step.now + CLEANUP_INTERVAL);
         self.outcomes.expire(step.now);
-        let wall = step.wall;
+        // A begin can arrive after the revocation of its credential.
+        self.abort_revoked(step);
+
+        let wall = step.time_for_ages;
         for name in self.producers.names(|it| it.unfinished().is_none() && age(it.updated_at, wall) > NAME_LIFETIME) {
             self.producers.take(&name);
             self.record(&name, step);
@@ -291,6 +301,7 @@ impl Transactions {
             transaction.phase = Phase::Ending;
             transaction.reason = reason;
             transaction.deadline = None;
+            transaction.credential = None;
 
             // A late batch would keep the producer's next transactions out of its partition for a while.
             producer.is_spent = transaction.writing.take().is_some();

@@ -180,7 +180,9 @@ impl Model {
         let call = match self.client {
             Client::Repeating => Call::Begin(keyed(7, attempt)),
             Client::Long | Client::Overlapping => Call::Begin(long()),
-            Client::OldKafka => kafka(KafkaCall::Add { producer: self.producer, partitions, group: None }),
+            Client::OldKafka => {
+                kafka(KafkaCall::Add { producer: self.producer, partitions, group: None, credential: None })
+            }
         };
         match coordinator.call(call).unwrap().reply {
             Reply::Begun(id) => {

@@ -19,7 +19,7 @@ use super::log_record::LogRecord;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const INIT: KafkaCall = KafkaCall::Init { owner: None, timeout: TIMEOUT, presented: None };
-const CALLER: Access = Access { caller: None, scope: None, reaches_all: false };
+const CALLER: Access = Access { caller: None, scope: None, credential: None, reaches_all: false };
 
 /// A coordinator whose writes all succeed.
 #[derive(Debug, Clone)]
@@ -38,7 +38,7 @@ impl Coordinator {
     }
 
     fn step<T>(&mut self, run: impl FnOnce(&mut Transactions, &mut Step) -> T) -> T {
-        let mut step = Step { now: self.now, wall: self.wall, records: Vec::new() };
+        let mut step = Step::new(self.now, self.wall);
         let result = run(&mut self.machine, &mut step);
         self.log.append(&mut step.records);
         self.machine.woken.clear();

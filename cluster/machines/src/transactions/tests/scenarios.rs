@@ -94,7 +94,7 @@ fn claim() -> Call {
 }
 
 fn add(producer: ProducerEpoch) -> KafkaCall {
-    KafkaCall::Add { producer, partitions: vec![partition(0)], group: None }
+    KafkaCall::Add { producer, partitions: vec![partition(0)], group: None, credential: None }
 }
 
 fn end(producer: ProducerEpoch) -> KafkaCall {
@@ -442,7 +442,7 @@ fn partitions_count_for_the_size_of_a_step() {
     let mut coordinator = Coordinator::new();
     let Ok(Reply::Producer(producer)) = coordinator.ask(kafka(INIT)) else { panic!("no producer") };
     let partitions = (0..1_000).map(partition).collect();
-    coordinator.ask(kafka(KafkaCall::Add { producer, partitions, group: None })).unwrap();
+    coordinator.ask(kafka(KafkaCall::Add { producer, partitions, group: None, credential: None })).unwrap();
 
     assert!(TransactionCoordinator::large_bytes(coordinator.log.last().unwrap()) > 36_000);
 }

@@ -110,6 +110,9 @@ pub enum CommandRejection {
     /// The queues of a topic have no room for its new partitions.
     #[error("the queues that read this topic would have too many partitions; delete some of them, and retry")]
     TooManyQueuePartitions,
+    /// The dead-letter topic of a queue would be compacted.
+    #[error("a topic with the dead letters of a queue cannot be compacted, because that would lose some")]
+    CompactedDeadLetters,
     /// The audit outbox has no room for the event.
     #[error("the audit outbox is full")]
     AuditOutboxFull,

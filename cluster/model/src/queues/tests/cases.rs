@@ -228,3 +228,20 @@ fn a_node_gives_back_only_what_no_other_answer_has() {
     assert_eq!(next.settle(before_failover, Verdict::Unsent, None), Outcome::LeaseLost);
     assert_eq!((next.state().counts().ready, next.state().counts().leased), (1, 2));
 }
+
+/// The delayed records have become due since the backup, so each part of the import ends some timers.
+#[test]
+fn an_import_keeps_the_order_of_delayed_records() {
+    const RECORDS: u64 = 20_000;
+    let [mut saved, mut restored] = [(); 2].map(|()| queue_with(ordered(Order::Key), QueueLimits::default()));
+    feed(&mut saved, (0..RECORDS).map(|at| ScannedRecord { due: Some(after(RECORDS - at)), ..record(at, 1) }));
+
+    let target =
+        snapshot::ImportTarget { source: FIRST, offsets: offset(0)..offset(RECORDS), epoch: LeaderEpoch::ZERO };
+    let targets = [(FIRST, target)].into();
+    for part in saved.state().snapshot() {
+        restored.import(snapshot::SnapshotPart::decode(&part).unwrap(), &targets).unwrap();
+        (0..2).for_each(|_| pass(&mut restored, RECORDS));
+    }
+    assert!(restored.state().records_of_key(NonZeroU64::MIN).map(|it| it.address.offset.get()).eq((0..RECORDS).rev()));
+}

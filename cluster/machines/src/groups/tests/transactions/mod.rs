@@ -86,7 +86,7 @@ impl Host {
 
     fn step<T>(&mut self, act: impl FnOnce(&mut GroupCoordinator, &mut Step) -> T) -> T {
         self.wall = self.wall.after(Duration::from_millis(1));
-        let mut step = Step { now: Instant::now(), wall: self.wall, records: Vec::new() };
+        let mut step = Step::new(Instant::now(), self.wall);
         let result = act(&mut self.coordinator, &mut step);
 
         let first = self.log_end();

@@ -7,7 +7,7 @@ mod model;
 mod owners;
 mod placement;
 
-use crate::metadata::stored_commands::one_of_each;
+use crate::metadata::stored_commands::{PUT_QUEUE, one_of_each};
 use proptest::prelude::*;
 use tidegate_model::metadata::history::HistoryChange;
 use tidegate_model::metadata::image::{BoundEpochs, KafkaAddress, NodeProcess, NodeState};
@@ -487,8 +487,7 @@ fn a_name_never_uses_a_leader_epoch_again() {
 #[test]
 fn a_topic_cannot_grow_beyond_the_room_of_its_queues() {
     let mut state = after(&[init(), register(1), create(1, "t", &[&[1]])]);
-    let example = one_of_each().into_iter().find(|(command, _)| matches!(command, Command::PutQueue(_)));
-    let Some((Command::PutQueue(mut queue), _)) = example else { panic!("no example of a queue") };
+    let Ok(Command::PutQueue(mut queue)) = serde_json::from_str(PUT_QUEUE) else { panic!("no queue") };
     for number in 0..1_100 {
         queue.name = tidegate_types::GroupId::new(&format!("q{number}")).unwrap();
         state.insert_queue(*queue.clone());

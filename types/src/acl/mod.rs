@@ -2,6 +2,8 @@
 //!
 //! The metadata stores the names of the variants, and the HTTP API shows them, so they are never renamed.
 
+pub mod scoped;
+
 use std::fmt;
 
 use serde::{Deserialize, Serialize};

@@ -1,0 +1,66 @@
+//! Two voters that both lack committed entries.
+
+use serde_json::{Value, json};
+use tidegate_tests::nodes::Nodes;
+use tidegate_tests::process::copy_directory;
+
+use super::{fault, must, others, place, values, write};
+
+fn until_readyz_says(nodes: &Nodes, node: u8, words: &str) {
+    let says = || nodes.at.call(node, "GET", "/readyz", &Value::Null).ok().filter(|it| it.text().contains(words));
+    nodes.until(words, says).unwrap();
+}
+
+/// The voter that was away has no later stamp of the copied one, so it cannot tell that the copy is old.
+#[test]
+fn a_copy_and_a_voter_that_was_away_wait_for_the_third() {
+    let mut nodes = Nodes::new(3).unwrap();
+    let current = nodes.start_all().unwrap();
+    let [copied, away] = others(current);
+    place(&nodes, "t", &[&[current, copied, away]], &json!({}));
+    write(&nodes, current, "t", &json!(0));
+    nodes.kill(away).unwrap();
+    write(&nodes, current, "t", &json!(1));
+    nodes.shows(copied, &format!("/v1/nodes/{away}"), |node| node["state"] == "fenced").unwrap();
+    nodes.snapshot(copied).unwrap();
+    write(&nodes, current, "t", &json!(2));
+
+    nodes.kill_all().unwrap();
+    nodes.restore(copied).unwrap();
+    nodes.start(copied).unwrap();
+    nodes.start(away).unwrap();
+    for node in [copied, away] {
+        until_readyz_says(&nodes, node, "cannot tell whether its data is current");
+        until_readyz_says(&nodes, node, "tidegate log repair --quorum");
+    }
+
+    nodes.start_all().unwrap();
+    assert_eq!(values(&nodes, copied, "t"), [0, 1, 2]);
+}
+
+/// A copy from a power cut cannot be told from the node itself, so nodes 1 and 2 do start without node 3.
+#[test]
+fn every_node_reports_a_fork() {
+    let mut nodes = Nodes::running(3).unwrap();
+    nodes.same_metadata().unwrap();
+    nodes.kill_all().unwrap();
+    let copy = nodes.data(1).with_extension("cold");
+    copy_directory(&nodes.data(1), &copy);
+    let run_with = |nodes: &mut Nodes, other| {
+        [1, other].into_iter().for_each(|node| nodes.start(node).unwrap());
+        [1, other].into_iter().for_each(|node| _ = nodes.shows(node, "/readyz", |_| true).unwrap());
+    };
+
+    run_with(&mut nodes, 3);
+    must(&nodes, 3, "PUT", "/v1/topics/later", &json!({"replication_factor": 1}));
+    nodes.kill_all().unwrap();
+    std::fs::remove_dir_all(nodes.data(1)).unwrap();
+    std::fs::rename(copy, nodes.data(1)).unwrap();
+
+    run_with(&mut nodes, 2);
+    nodes.start(3).unwrap();
+    for node in [1, 2] {
+        assert!(fault(&nodes, node, "metadata-differs")["detail"].as_str().unwrap().contains("node 3"));
+    }
+    until_readyz_says(&nodes, 3, "metadata-differs");
+}
