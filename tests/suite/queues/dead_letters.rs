@@ -113,3 +113,23 @@ fn nothing_makes_a_dead_letter_topic_compacted() {
     call("PUT", json!({}));
     assert_eq!([after_default, after_reset, policy()], ["delete"; 3]);
 }
+
+/// A second queue writes three dead letters in the meantime, one after the other.
+#[test]
+fn a_paused_queue_writes_no_dead_letters() {
+    let node = start();
+    let [paused, running] = ["q", "other"].map(|name| Queue::create(&node.admin, name, &json!({})));
+    fill(&node.admin, 3);
+    let record = paused.next();
+    paused.must("PATCH", "", &json!({"paused": true}));
+    paused.settle("reject", &record);
+
+    for count in 1..=3 {
+        running.settle("reject", &running.next());
+        running.until(&json!({"dead": count}));
+    }
+    assert_eq!(paused.must("GET", "", &NULL)["status"]["dead"], 0);
+
+    paused.must("PATCH", "", &json!({"paused": false}));
+    paused.until(&json!({"dead": 1}));
+}

@@ -278,3 +278,21 @@ fn revoking_a_token_aborts_its_transaction_and_removes_its_member() {
     node.process.until("the transaction has ended", || transactions() == json!([]));
     node.process.until("the group has no member", || members() == Some(0));
 }
+
+#[test]
+fn a_scoped_worker_adds_no_topic_to_a_queue() {
+    let node = start();
+    let path = format!("/v1/queues/{QUEUE}");
+    node.admin.must("PUT", "/v1/topics/secret-other", &json!({})).unwrap();
+    node.admin.must("PUT", &path, &json!({"topics": [LOG], "dead_letter_topic": null})).unwrap();
+    let names = json!([{"prefix": "secret"}]);
+    let worker = node.admin.mint(&json!({"scope": {"actions": ["read"], "topics": names, "groups": names}})).unwrap();
+
+    let join = request! {
+        ShareGroupHeartbeatRequest; group_id: named(QUEUE), member_id: named("m"),
+        subscribed_topic_names: Some(vec![named(LOG), named("secret-other")])
+    };
+    let response = format!("{:?}", connect(&node, &worker).call(1, &join).unwrap());
+    assert!(is_refusal(&response), "{response}");
+    assert!(!get(&node, &path).to_string().contains("secret-other"));
+}

@@ -245,3 +245,19 @@ fn an_import_keeps_the_order_of_delayed_records() {
     }
     assert!(restored.state().records_of_key(NonZeroU64::MIN).map(|it| it.address.offset.get()).eq((0..RECORDS).rev()));
 }
+
+#[test]
+fn an_import_stops_at_twice_the_memory_of_a_queue() {
+    const RECORDS: u64 = 20_000;
+    let mut saved = queue_with(ordered(Order::Key), QueueLimits::default());
+    feed(&mut saved, (0..RECORDS).map(|at| ScannedRecord { due: Some(after(1)), ..record(at, 1) }));
+
+    let mut restored = queue_with(ordered(Order::Key), QueueLimits { waiting_bytes: 10_000, ..QueueLimits::default() });
+    let target =
+        snapshot::ImportTarget { source: FIRST, offsets: offset(0)..offset(RECORDS), epoch: LeaderEpoch::ZERO };
+    let targets = [(FIRST, target)].into();
+    let parts = saved.state().snapshot();
+    let mut import = |part: &str| restored.import(snapshot::SnapshotPart::decode(part).unwrap(), &targets);
+    assert!(import(&parts[0]).is_ok());
+    assert!(import(&parts[1]).is_err());
+}
