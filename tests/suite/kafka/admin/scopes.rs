@@ -284,7 +284,7 @@ fn a_scoped_worker_adds_no_topic_to_a_queue() {
     let node = start();
     let path = format!("/v1/queues/{QUEUE}");
     node.admin.must("PUT", "/v1/topics/secret-other", &json!({})).unwrap();
-    node.admin.must("PUT", &path, &json!({"topics": [LOG], "dead_letter_topic": null})).unwrap();
+    node.admin.must("PUT", &path, &json!({"topics": [LOG], "dead_letter_topic": ""})).unwrap();
     let names = json!([{"prefix": "secret"}]);
     let worker = node.admin.mint(&json!({"scope": {"actions": ["read"], "topics": names, "groups": names}})).unwrap();
 
