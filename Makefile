@@ -190,14 +190,14 @@ bench/aborts: node ## Measure memory, starts and fetches with many transactions 
 bench/instructions: node ## Count the instructions of requests beside an earlier build; needs valgrind (BASELINE=path)
 	@exec tests/benches/scripts/instructions.py $(BIN)/tidegate $(BASELINE)
 
-bench/budget: benches ## Count instructions, allocations and calls of one produce by layer; needs valgrind (PEER=path)
-	@exec tests/benches/scripts/budget.py $(BIN) $(PEER)
+bench/produce-cost: benches ## Count instructions, allocations and calls of one produce by layer; needs valgrind (PEER=path)
+	@exec tests/benches/scripts/produce_cost.py $(BIN) $(PEER)
 
 bench/baseline: node ## Measure produces and fetches on three nodes beside an earlier build (BASELINE=path ROUNDS=6)
 	@exec tests/benches/scripts/baseline.py $(BIN)/tidegate $(BASELINE)
 
-bench/chores: node ## Measure filters, groups, waiting polls and new partitions beside an earlier build (BASELINE=path FLIGHTS=path/to/flights.csv.zip ARGS="filters --rounds 5")
-	@ulimit -n hard; exec tests/benches/scripts/chores.py $(BIN)/tidegate $(BASELINE) --flights "$(FLIGHTS)" $(ARGS)
+bench/micro: node ## Measure filters, groups, waiting polls and new partitions beside an earlier build (BASELINE=path FLIGHTS=path/to/flights.csv.zip ARGS="filters --rounds 5")
+	@ulimit -n hard; exec tests/benches/scripts/micro.py $(BIN)/tidegate $(BASELINE) --flights "$(FLIGHTS)" $(ARGS)
 
 bench/backup: node ## Measure backup and restore beside an earlier build (BASELINE=path MIB=512 ROUNDS=5)
 	@exec tests/benches/scripts/backup.py $(BIN)/tidegate $(BASELINE)

@@ -225,7 +225,7 @@ def typescript_calls():
         return [f"{name}{'?' * (not any(it.get('required') for it in parameters))}: {{ {fields} }}"] * bool(parameters)
 
     yield f"// The calls of the API. {NOTICE}\n"
-    yield "import type { CallOptions, Operation } from './transport.js';\nimport type * as types from './types.js';\n"
+    yield "import type { CallOptions, Operation } from './operation.js';\nimport type * as types from './types.js';\n"
     yield "/** One function for each operation. It returns the body of the answer, or throws. */\nexport interface Api {"
     for it in OPERATIONS:
         parts = group(it, "path", "path") + group(it, "query", "query") + group(it, "header", "headers")

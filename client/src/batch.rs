@@ -59,9 +59,9 @@ pub(crate) fn encoding(value: &Value) -> Encoding {
 /// begin before it.
 ///
 /// # Errors
-/// [`Error::Answer`] if the batch is damaged.
+/// [`Error::BadResponse`] if the batch is damaged.
 pub fn read(batch: &StoredBatch, start: u64, mut each: impl FnMut(&tidegate_types::Record<'_>)) -> Result<(), Error> {
-    let damaged = |error: tidegate_types::BatchError| Error::Answer {
+    let damaged = |error: tidegate_types::BatchError| Error::BadResponse {
         call: "a fetch of batches".to_owned(),
         reason: error.to_string(),
     };

@@ -14,7 +14,7 @@ use crate::auth::token_source::TokenSource;
 use crate::error::Error;
 use crate::transport::Transport;
 use crate::transport::address::{is_encrypted, parse_server, split_servers};
-use crate::transport::call::{Answer, Call, Page};
+use crate::transport::call::{Call, HttpResponse, Page};
 use crate::transport::headers::RequestHeaders;
 use crate::transport::routing::Router;
 use crate::transport::tls;
@@ -186,7 +186,7 @@ impl Client {
     }
 
     /// Sends `call` to any server and reads the whole response.
-    pub(crate) async fn send(&self, call: &Call) -> Result<Answer, Error> {
+    pub(crate) async fn send(&self, call: &Call) -> Result<HttpResponse, Error> {
         self.router.transport().send(call).await
     }
 

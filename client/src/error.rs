@@ -128,7 +128,7 @@ pub enum Error {
     Problem(Box<Problem>),
     /// The response is invalid, although its status means success.
     #[error("the answer to {call} is not what was expected: {reason}")]
-    Answer {
+    BadResponse {
         /// The method and path of the call.
         call: String,
         /// What is wrong with the response.
@@ -147,7 +147,7 @@ impl Error {
             | Self::Certificate { .. }
             | Self::Timeout(_)
             | Self::Broken(_)
-            | Self::Answer { .. } => None,
+            | Self::BadResponse { .. } => None,
         }
     }
 
@@ -161,7 +161,7 @@ impl Error {
             Self::Certificate { .. } => ("bad-certificate", "Certificate not accepted"),
             Self::Timeout(_) => ("no-answer", "No response in time"),
             Self::Broken(_) => ("connection-broken", "Connection broken"),
-            Self::Answer { .. } => ("unexpected-answer", "Unexpected answer"),
+            Self::BadResponse { .. } => ("unexpected-response", "Unexpected answer"),
         };
         let side_effects = self.side_effects().as_str().to_owned();
         Problem { retryable: self.is_retryable(), side_effects, ..Problem::local(code, title, self.to_string()) }
@@ -172,12 +172,12 @@ impl Error {
         match self {
             Self::Problem(problem) => problem.retryable,
             Self::Connect { .. } | Self::Timeout(_) | Self::Broken(_) => true,
-            Self::Address { .. } | Self::Input(_) | Self::Certificate { .. } | Self::Answer { .. } => false,
+            Self::Address { .. } | Self::Input(_) | Self::Certificate { .. } | Self::BadResponse { .. } => false,
         }
     }
 
     /// Whether the error is temporary. Other than [`Error::is_retryable`], this includes temporary errors of proxies.
-    pub fn may_pass(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         let is_gateways = |problem: &Problem| {
             problem.code == Problem::FOREIGN && matches!(problem.status, Some(408 | 429 | 502 | 503 | 504))
         };
@@ -206,7 +206,7 @@ impl Error {
                 SideEffects::None
             }
             Self::Problem(problem) if problem.side_effects == SideEffects::None.as_str() => SideEffects::None,
-            Self::Problem(_) | Self::Timeout(_) | Self::Broken(_) | Self::Answer { .. } => SideEffects::Possible,
+            Self::Problem(_) | Self::Timeout(_) | Self::Broken(_) | Self::BadResponse { .. } => SideEffects::Possible,
         }
     }
 }

@@ -14,7 +14,7 @@ use tidegate_types::{Offset, StoredBatch, StoredBatches};
 use crate::client::Client;
 use crate::error::Error;
 use crate::record::Record;
-use crate::transport::call::{Answer, Call, ResponseLimit};
+use crate::transport::call::{Call, HttpResponse, ResponseLimit};
 
 /// The largest `max_bytes`, and the limit of a fetch without one.
 const FETCH_BYTES_MAX: u64 = 64 << 20;
@@ -150,7 +150,7 @@ pub struct FetchedBatches {
 
 impl FetchedRecords {
     /// Parses a page. Its offsets must increase from `start` on and stay below `next_offset`.
-    fn read(answer: &Answer, start: Option<u64>) -> Result<Self, Error> {
+    fn read(answer: &HttpResponse, start: Option<u64>) -> Result<Self, Error> {
         let page: Self = answer.json()?;
         let mut next = start.unwrap_or(0);
         for record in &page.records {
@@ -170,7 +170,7 @@ impl FetchedBatches {
     /// Parses a response. It must consist of complete batches whose offsets increase from `start` on and end at
     /// `next-offset`. Otherwise records could be skipped, or the same request repeated for ever. Only a server with
     /// transactions may go on later, after markers and aborted records below its last stable offset.
-    pub(crate) fn read(answer: &Answer, start: Option<u64>) -> Result<Self, Error> {
+    pub(crate) fn read(answer: &HttpResponse, start: Option<u64>) -> Result<Self, Error> {
         let last_stable_offset = answer.header("last-stable-offset").ok();
         let fetched = Self {
             next_offset: answer.header("next-offset")?,
@@ -263,7 +263,7 @@ pub struct Offsets {
 }
 
 impl Offsets {
-    pub(crate) fn read(answer: &Answer) -> Result<Self, Error> {
+    pub(crate) fn read(answer: &HttpResponse) -> Result<Self, Error> {
         let offsets: Self = answer.json()?;
         let all = [
             Some(offsets.earliest_offset),
@@ -300,7 +300,7 @@ pub(crate) fn tail_call(topic: &str, partition: u32, records: u64) -> Call {
 }
 
 /// Parses the response to [`tail_call`].
-pub(crate) fn read_tail(answer: &Answer) -> Result<Range<u64>, Error> {
+pub(crate) fn read_tail(answer: &HttpResponse) -> Result<Range<u64>, Error> {
     let page = FetchedRecords::read(answer, None)?;
     let start = page.records.first().map_or(page.next_offset, |record| record.offset);
     Ok(start..page.last_stable_offset.unwrap_or(page.high_watermark))
@@ -332,7 +332,7 @@ impl Client {
     /// Returns records of one partition. Waits for them if [`Fetch::max_wait`] is set.
     ///
     /// # Errors
-    /// A problem `topic-not-found`, `partition-not-found` or `offset-out-of-range`; [`Error::Answer`] for an
+    /// A problem `topic-not-found`, `partition-not-found` or `offset-out-of-range`; [`Error::BadResponse`] for an
     /// inconsistent response; errors of any call.
     pub async fn fetch(&self, topic: &str, partition: u32, fetch: &Fetch) -> Result<FetchedRecords, Error> {
         FetchedRecords::read(&self.send(&records_call(topic, partition, fetch)).await?, fetch.start())

@@ -16,7 +16,7 @@ const RECORDS: u64 = 1 << 20;
 
 /// What a [`Follower`] returns.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Followed {
+pub enum FollowEvent {
     /// Records of one partition, in order.
     Records(Vec<Record>),
     /// The partition continues at another offset: a later one after a deletion, an earlier one if the log has lost its
@@ -86,10 +86,10 @@ impl Follower {
     /// revoked, the follower opens a socket with a new one.
     ///
     /// # Errors
-    /// Errors of any call; [`Error::may_pass`] says whether to call again. A problem `topic-not-found` after the
+    /// Errors of any call; [`Error::is_transient`] says whether to call again. A problem `topic-not-found` after the
     /// topic's deletion, `unauthenticated` if there is no valid token, and `forbidden` if the principal may read the
     /// topic no more.
-    pub async fn next(&mut self) -> Result<Followed, Error> {
+    pub async fn next(&mut self) -> Result<FollowEvent, Error> {
         let mut socket = if let Some(socket) = self.socket.take() { socket } else { self.connect().await? };
         let mut is_reopened = false;
         loop {
@@ -107,7 +107,7 @@ impl Follower {
                     drop(socket.send(&json!({"op": "credit", "sub": 1, "records": frame.records.len(), "bytes": frame.bytes})).await);
                     Some(self.records(&frame).await?)
                 }
-                "gap" => Some(Followed::Gap { partition: frame.partition, from: frame.from, to: frame.to }),
+                "gap" => Some(FollowEvent::Gap { partition: frame.partition, from: frame.from, to: frame.to }),
                 _ => None,
             };
             if let Some(cursor) = frame.cursor {
@@ -131,7 +131,7 @@ impl Follower {
         Ok(socket)
     }
 
-    async fn records(&mut self, frame: &Frame) -> Result<Followed, Error> {
+    async fn records(&mut self, frame: &Frame) -> Result<FollowEvent, Error> {
         // An omitted record is alone in its frame.
         let Some(Ok(Omitted { offset, .. })) = frame.records.first().map(|first| serde_json::from_str(first.get()))
         else {
@@ -140,7 +140,7 @@ impl Follower {
                 .iter()
                 .map(|record| parse(record.get()))
                 .collect::<Result<_, _>>()
-                .map(Followed::Records);
+                .map(FollowEvent::Records);
         };
         let fetch = Fetch {
             from: StartPosition::Offset(offset),
@@ -154,7 +154,7 @@ impl Follower {
             .await?
             .records
             .pop_if(|record| record.offset == offset);
-        let deleted = Followed::Gap { partition: frame.partition, from: offset, to: offset.saturating_add(1) };
-        Ok(found.map_or(deleted, |record| Followed::Records(vec![record])))
+        let deleted = FollowEvent::Gap { partition: frame.partition, from: offset, to: offset.saturating_add(1) };
+        Ok(found.map_or(deleted, |record| FollowEvent::Records(vec![record])))
     }
 }

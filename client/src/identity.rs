@@ -6,7 +6,7 @@ use tidegate_types::producer_id::ProducerId;
 
 use crate::client::Client;
 use crate::error::{Error, Problem};
-use crate::transport::call::{Answer, Call};
+use crate::transport::call::{Call, HttpResponse};
 
 /// The longest name of a producer, in bytes.
 const NAME_BYTES: usize = 128;
@@ -32,7 +32,7 @@ pub struct BoundProducer {
 }
 
 impl Client {
-    /// Returns a new producer id for [`tidegate_types::ProducerStamp`]. A [`crate::Producer`] requests its own id.
+    /// Returns a new producer id for [`tidegate_types::ProducerSequence`]. A [`crate::Producer`] requests its own id.
     ///
     /// # Errors
     /// A problem with status 404 or 405 if the server does not support idempotent producers; errors of any call. The
@@ -76,7 +76,7 @@ impl Client {
     }
 }
 
-fn check(answer: &Answer, producer_id: i64, epoch: i64) -> Result<(), Error> {
+fn check(answer: &HttpResponse, producer_id: i64, epoch: i64) -> Result<(), Error> {
     let is_possible = matches!(ProducerId::from_i64(producer_id), Some(ProducerId::Assigned(_))) && epoch >= 0;
     if is_possible {
         Ok(())

@@ -114,7 +114,7 @@ pub use fetch::{
     Fetch, FetchedBatches, FetchedRecords, MatchingRecords, OffsetQuery, OffsetReset, Offsets, StartPosition,
     StoredValue,
 };
-pub use follower::{Followed, Follower};
+pub use follower::{FollowEvent, Follower};
 pub use group_consumer::{
     GroupConsumer, GroupConsumerBuilder, GroupGap, GroupPoll, GroupPosition, GroupRecord, GroupRecords,
     RebalanceListener, Worker,

@@ -11,7 +11,7 @@ use crate::batch::MEDIA_TYPE;
 use crate::client::Client;
 use crate::error::Error;
 use crate::record::NewRecord;
-use crate::transport::call::{Answer, Call};
+use crate::transport::call::{Call, HttpResponse};
 
 /// When the server acknowledges records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -99,7 +99,7 @@ const DUPLICATE: &str = "producer-duplicate";
 impl AppendedBatches {
     /// Parses the response to a request with `records` records. An inconsistent response is an error, not an
     /// acknowledgement.
-    pub(crate) fn read(answer: &Answer, acks: Acks, records: Option<u64>) -> Result<Self, Error> {
+    pub(crate) fn read(answer: &HttpResponse, acks: Acks, records: Option<u64>) -> Result<Self, Error> {
         let is_duplicate = answer.headers.get(DUPLICATE).is_some_and(|value| value.as_bytes() == b"true");
         let appended = Self { is_duplicate, ..answer.json()? };
         match appended.contradiction(acks, records) {
@@ -127,7 +127,7 @@ impl AppendedBatches {
 }
 
 impl Produced {
-    fn read(answer: &Answer, acks: Acks, records: usize) -> Result<Self, Error> {
+    fn read(answer: &HttpResponse, acks: Acks, records: usize) -> Result<Self, Error> {
         let produced: Self = answer.json()?;
         if produced.results.iter().any(|position| Offset::new(position.offset).is_none()) {
             return Err(answer.unexpected("an offset beyond 2^53 - 1"));
@@ -297,8 +297,8 @@ impl Client {
     /// Writes stored batches, as [`crate::batch::encode`] returns them, to one partition: all or none.
     ///
     /// # Errors
-    /// Problems `corrupt-batch`, `record-rejected` and `record-too-large`: nothing was written. [`Error::Answer`] if
-    /// the offsets in the response do not match the records. Otherwise as [`Client::produce_to`].
+    /// Problems `corrupt-batch`, `record-rejected` and `record-too-large`: nothing was written. [`Error::BadResponse`]
+    /// if the offsets in the response do not match the records. Otherwise as [`Client::produce_to`].
     pub async fn produce_batches(
         &self,
         topic: &str,

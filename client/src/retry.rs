@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use crate::client::Client;
 use crate::error::Error;
 use crate::transport::backoff::backoff;
-use crate::transport::call::{Answer, Call};
+use crate::transport::call::{Call, HttpResponse};
 
 /// The longest time for which a call is repeated. A server remembers a key for twice as long.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(300);
@@ -26,7 +26,7 @@ pub(crate) fn new_key() -> String {
 }
 
 /// Sends a call that is safe to repeat. Temporary errors are retried for the client's time limit.
-pub(crate) async fn send(client: &Client, call: &Call) -> Result<Answer, Error> {
+pub(crate) async fn send(client: &Client, call: &Call) -> Result<HttpResponse, Error> {
     let time = client.router().transport().timeout_of(call).min(RETRY_TIME_MAX);
     let deadline = Instant::now() + time;
     // Timers stand still while a computer sleeps, but the server forgets the key.
@@ -42,7 +42,7 @@ pub(crate) async fn send(client: &Client, call: &Call) -> Result<Answer, Error> 
         };
 
         let pause = backoff(PAUSE, PAUSE_MAX, failures, fastrand::f64()).max(error.retry_after());
-        if !error.may_pass() || Instant::now() + pause >= deadline {
+        if !error.is_transient() || Instant::now() + pause >= deadline {
             return Err(of_all_attempts(error, unclear));
         }
         tokio::time::sleep(pause).await;

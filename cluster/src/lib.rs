@@ -5,62 +5,53 @@
 //!
 //! The modules are layers, and each uses only lower ones. `docs/ARCHITECTURE.md` lists them in their order.
 
-pub mod append;
 pub mod broker;
-pub mod caller;
-mod chunks;
-pub mod config;
-pub mod controller;
 pub mod coordinator;
 pub mod expression;
 pub mod faults;
-pub mod fetch_wait;
 pub mod forward;
 pub mod gateway;
 pub mod idempotence;
 pub mod limits;
-mod markers;
+pub mod membership;
+pub mod node;
 pub mod partition;
 pub mod peer;
-pub mod rates;
 pub mod replica_manager;
-pub mod reports;
-pub mod standing;
-mod steady_clock;
 pub mod stored;
 pub mod subscription;
 
 pub use tidegate_storage::Isolation;
 
-pub use append::{Acks, AppendReceipt, DuplicateStatus};
 pub use broker::{Broker, BrokerParts};
-pub use config::{
-    BrokerConfig, CHECKPOINT_INTERVAL, COMPACTION_BACKOFF, COMPACTION_MEMORY, IDEMPOTENCY_MEMORY, MENDING_BACKOFF,
-    PRODUCER_EXPIRATION, RETENTION_CHECK_INTERVAL,
-};
 pub use faults::{Availability as PartitionAvailability, FAULTS_SHOWN, Fault, FaultKind, Health};
 pub use gateway::{
     BegunTransaction, BoundName, ClusterDescription, CommittedTransaction, ElectionOutcome, EnsureOutcome,
     FetchRequest, Gateway, GroupLag, GroupMember, GroupOverview, GroupPoll, GroupProgress, GroupStart, GroupStats,
     KeyRouting, MemberPosition, MoveGoal, NewMove, NewRecord, NewToken, NewTopic, NodeDescription, NodeOverview,
-    NodeStanding, OffsetChange, PartialWrite, PartitionDescription, PartitionElection, PartitionLag, PartitionName,
+    NodeReadiness, OffsetChange, PartialWrite, PartitionDescription, PartitionElection, PartitionLag, PartitionName,
     PartitionResult, PartitionStats, PendingProduce, Produce, ProduceError, ProduceOptions, ProduceResponse,
     ProposedMove, QuorumDescription, ReassignmentDescription, RecordError, RecordErrors, RecordField, RecordPlacement,
     RecordRule, RequestIdentity, ResetTarget, RetryBy, ReusableTicket, StepError, StepPart, TopicChange,
     TopicDescription, TopicOverview, TopicStats, TransactionOptions, TransactionStep, Usage, Work,
 };
 pub use gateway::{
-    ChangedQueue, DeadLetters, Job, Peeked, PeekedLetter, PeekedRecord, QueueChange, QueueDescription, QueueFigures,
-    QueueOverview, QueuePosition, QueueRecord, QueueStart, ReceiveRequest, Received, Revoked, SeekTarget, Settle,
-    ShareHeartbeat, StallReport, Timing, Unsent,
+    ChangedQueue, DeadLetters, Job, Peeked, PeekedDeadLetter, PeekedRecord, QueueChange, QueueDescription,
+    QueueOverview, QueuePosition, QueueRecord, QueueStart, QueueStats, ReceiveRequest, Received, RecordAck, Revoked,
+    SeekTarget, ShareHeartbeat, StallReport, Timing, Unsent,
 };
 pub use idempotence::ProducerIdentity;
 pub use limits::{Incoming, Limit, LimitKind, LimitStatus, Permit, Permits};
+pub use node::config::{
+    BrokerConfig, CHECKPOINT_INTERVAL, COMPACTION_BACKOFF, COMPACTION_MEMORY, IDEMPOTENCY_MEMORY, PRODUCER_EXPIRATION,
+    REPAIR_BACKOFF, RETENTION_CHECK_INTERVAL,
+};
+pub use node::rates::{GroupPace, Rates, SAMPLE_INTERVAL, TopicReaders};
+pub use node::steady_clock::SteadyClock;
 pub use partition::RoleChange;
-pub use rates::{GroupPace, Rates, SAMPLE_INTERVAL, TopicReaders};
 pub use replica_manager::RoleChanges;
-pub use steady_clock::SteadyClock;
 pub use stored::FileRanges;
+pub use stored::append::{Acks, AppendReceipt, DuplicateStatus};
 pub use subscription::{
     FetchError, FetchLimits, Fetched, LatestOffsets, LogChanges, LogHandle, LogVersion, OffsetAnswer, OffsetQuery,
     OffsetReset, ReadBound, StartPosition, Subscription,
@@ -85,8 +76,8 @@ pub use tidegate_model::metadata::image::{
     Growth, KafkaAddress, MetadataImage, Node, NodeState, PartitionState, Roles, Topic, VersionedImage,
 };
 pub use tidegate_model::metadata::recent::RecentChange;
-pub use tidegate_model::passes::{KafkaProducer, TransactionPass};
 pub use tidegate_model::security::principal::Principal;
+pub use tidegate_model::verification::{KafkaProducer, VerificationGuard};
 pub use tidegate_storage::FileRange;
 pub use tidegate_storage::ProducerDescription;
 pub use tidegate_types::Assignor;

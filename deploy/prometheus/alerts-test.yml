@@ -28,7 +28,7 @@ tests:
       - {series: 'tidegate_cluster_under_min_isr_partitions{job="tidegate",instance="a"}', values: "0x60"}
       - {series: 'tidegate_cluster_under_replicated_partitions{job="tidegate",instance="a"}', values: "0x60"}
       - {series: 'tidegate_replica_lag_max_seconds{job="tidegate",instance="a"}', values: "0x60"}
-      - {series: 'tidegate_node_confirmed{job="tidegate",instance="a"}', values: "1x60"}
+      - {series: 'tidegate_node_lease_valid{job="tidegate",instance="a"}', values: "1x60"}
       - {series: 'tidegate_replicas_discarded_total{job="tidegate",instance="a"}', values: "0x60"}
       - {series: 'tidegate_replicas_stalled{job="tidegate",instance="a"}', values: "0x60"}
       - {series: 'tidegate_limit_wait_seconds{job="tidegate",instance="a",limit="file_removals"}', values: "45x60"}
@@ -62,7 +62,7 @@ tests:
       - {series: 'tidegate_cluster_active_controller{job="tidegate",instance="a"}', values: "0x60"}
       - {series: 'tidegate_cluster_under_min_isr_partitions{job="tidegate",instance="a"}', values: "1x60"}
       - {series: 'tidegate_replica_lag_max_seconds{job="tidegate",instance="a"}', values: "5x60"}
-      - {series: 'tidegate_node_confirmed{job="tidegate",instance="a"}', values: "0x60"}
+      - {series: 'tidegate_node_lease_valid{job="tidegate",instance="a"}', values: "0x60"}
       - {series: 'tidegate_replicas_discarded_total{job="tidegate",instance="a"}', values: "0x30 1x30"}
       - {series: 'tidegate_replicas_stalled{job="tidegate",instance="a"}', values: "2x60"}
       - {series: 'tidegate_limit_wait_seconds{job="tidegate",instance="a",limit="partition_bytes"}', values: "45x60"}

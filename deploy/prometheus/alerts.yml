@@ -13,7 +13,7 @@ groups:
           description: "Look whether the process runs (systemctl status tidegate) and read its log. What was acknowledged is on disk. Start it again; a start after a crash reads the end of each log first."
           runbook: docs/guide/alerts.md#tidegatedown
       - alert: TidegateNodeMissing
-        expr: max by (job) (tidegate_cluster_nodes{state="fenced"}) > 0 unless on (job) (up == 0 or tidegate_node_confirmed == 0)
+        expr: max by (job) (tidegate_cluster_nodes{state="fenced"}) > 0 unless on (job) (up == 0 or tidegate_node_lease_valid == 0)
         for: 2m
         labels: {severity: page}
         annotations:
@@ -88,21 +88,21 @@ groups:
           summary: "{{ $labels.instance }} refuses connections"
           description: "As many are open as `limit.connections` allows. Look for a client that opens one for each request, or raise the limit."
           runbook: docs/guide/alerts.md#tidegateconnectionsrefused
-      - alert: TidegateFilesRunOut
+      - alert: TidegateFileDescriptorsLow
         expr: 100 * process_open_fds{job="tidegate"} / process_max_fds{job="tidegate"} > 80
         for: 5m
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | printf `%.0f` }}% of its file descriptors open"
           description: "Each partition and each connection takes one. Raise the limit (LimitNOFILE in the systemd unit) and restart the node, or delete unused topics."
-          runbook: docs/guide/alerts.md#tidegatefilesrunout
-      - alert: TidegateRestartsAgainAndAgain
+          runbook: docs/guide/alerts.md#tidegatefiledescriptorslow
+      - alert: TidegateCrashLooping
         expr: changes(process_start_time_seconds{job="tidegate"}[30m]) > 2
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} has restarted {{ $value | printf `%.0f` }} times in 30 minutes"
           description: "Its log says why before each end. Look for the system's out-of-memory killer, too (dmesg)."
-          runbook: docs/guide/alerts.md#tidegaterestartsagainandagain
+          runbook: docs/guide/alerts.md#tidegatecrashlooping
       - alert: TidegateRecordsLost
         expr: tidegate_recovery_lost_records_total > 0 and on (job, instance) time() - process_start_time_seconds < 86400
         labels: {severity: ticket}
@@ -145,7 +145,7 @@ groups:
       - alert: TidegateUnderReplicated
         expr: |
           max by (job) (tidegate_cluster_under_replicated_partitions) > 0
-            unless on (job) ALERTS{alertname=~"Tidegate(Down|NodeMissing|NodeUnconfirmed)", alertstate="firing"}
+            unless on (job) ALERTS{alertname=~"Tidegate(Down|NodeMissing|NodeLeaseExpired)", alertstate="firing"}
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -160,14 +160,14 @@ groups:
           summary: "A follower of {{ $labels.instance }} is {{ $value | printf `%.0f` | humanizeDuration }} behind"
           description: "Writes with `acks=all` wait for it while it is in sync. Check the disks and the network of the other nodes."
           runbook: docs/guide/alerts.md#tidegatefollowerslow
-      - alert: TidegateNodeUnconfirmed
-        expr: tidegate_node_confirmed == 0
+      - alert: TidegateNodeLeaseExpired
+        expr: tidegate_node_lease_valid == 0
         for: 1m
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} serves no requests"
           description: "The voters do not confirm it. Check its network, and that a majority of the voters runs."
-          runbook: docs/guide/alerts.md#tidegatenodeunconfirmed
+          runbook: docs/guide/alerts.md#tidegatenodeleaseexpired
       - alert: TidegateReplicaStalled
         expr: tidegate_replicas_stalled > 0
         for: 5m
@@ -198,13 +198,13 @@ groups:
           summary: "The certificate of {{ $labels.instance }} expires within two weeks"
           description: "Clients and other nodes will refuse it. Replace its files; the node needs no restart."
           runbook: docs/guide/alerts.md#tidegatecertificateexpires
-      - alert: TidegateClockWrong
-        expr: tidegate_clock_error_seconds > 30
+      - alert: TidegateClockSkew
+        expr: tidegate_clock_skew_seconds > 30
         labels: {severity: page}
         annotations:
           summary: "The clock of {{ $labels.instance }} may be wrong"
           description: "It has jumped, or differs from that of other nodes. Correct it within an hour."
-          runbook: docs/guide/alerts.md#tidegateclockwrong
+          runbook: docs/guide/alerts.md#tidegateclockskew
       - alert: TidegateTransactionOpen
         expr: tidegate_transaction_oldest_seconds > 120
         for: 1m

@@ -10,7 +10,7 @@ use tidegate_api::peer::{self, HttpTransport, PeerSecret};
 use tidegate_cluster::Broker;
 use tidegate_cluster::SteadyClock;
 use tidegate_cluster::broker::peer_service::PeerService;
-use tidegate_cluster::controller::ControllerHandle;
+use tidegate_cluster::membership::controller::ControllerHandle;
 use tidegate_cluster::peer::{NoPeers, Transport};
 use tidegate_controller::quorum::{Bootstrap, RaftConfig, RaftQuorum, RaftSnapshotPolicy, RaftTimeouts};
 use tidegate_controller::tasks::{Controller, MemberConfig, MemberStatus, WatchedTransport};
@@ -27,7 +27,7 @@ use crate::config::{Config, PeerConfig};
 use crate::start::{StartError, advertised_address, off_runtime, random, random_uuid};
 
 /// How long a founder of a new cluster waits for the others before it serves clients.
-const FOUNDERS_TIMEOUT: Duration = Duration::from_secs(10);
+const INITIAL_VOTERS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The running parts.
 #[derive(Debug)]
@@ -93,7 +93,7 @@ impl Membership {
             peer_address: address.clone(),
             cluster_id: belongs_to.or(config.cluster_id),
             new_cluster: belongs_to.is_none().then_some(new_cluster),
-            founders: peers.founders.clone(),
+            initial_voters: peers.initial_voters.clone(),
             seeds: peers.seeds.clone(),
             has_secret: peers.secret.is_some(),
             joins_itself: peers.joins_itself,
@@ -109,8 +109,8 @@ impl Membership {
             Box::pin(async { _ = stopped.await }),
         ));
         tracing::info!(%address, "listening for other nodes");
-        let is_new_founder = belongs_to.is_none() && peers.founders.contains_key(&config.node_id);
-        let awaited = peers.founders.keys().copied().filter(|_| is_new_founder).collect();
+        let is_new_initial_voter = belongs_to.is_none() && peers.initial_voters.contains_key(&config.node_id);
+        let awaited = peers.initial_voters.keys().copied().filter(|_| is_new_initial_voter).collect();
         Ok(Self { quorum, transport, peers: Some(Peers { address, awaited, controller, service, stop, listener }) })
     }
 
@@ -143,7 +143,7 @@ impl Membership {
         let has_all =
             |published: &VersionedImage| peers.awaited.iter().all(|node| published.image.nodes.contains_key(node));
         let mut metadata = self.quorum.watch();
-        let _ = tokio::time::timeout(FOUNDERS_TIMEOUT, metadata.wait_for(has_all)).await;
+        let _ = tokio::time::timeout(INITIAL_VOTERS_TIMEOUT, metadata.wait_for(has_all)).await;
     }
 
     /// Waits until the node has to end: the cluster no longer accepts it, or its metadata store has failed. Returns the
@@ -217,7 +217,7 @@ async fn start_quorum(
     let raft = RaftConfig {
         peer_address,
         first_start: new_cluster
-            .map_or(Bootstrap::WaitToBeAdded, |(cluster_id, secret)| Bootstrap::Found { cluster_id, secret }),
+            .map_or(Bootstrap::WaitToBeAdded, |(cluster_id, secret)| Bootstrap::NewCluster { cluster_id, secret }),
         timings: RaftTimeouts::with_election(config.election_timeout),
         compaction: RaftSnapshotPolicy::default(),
     };

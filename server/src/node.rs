@@ -16,7 +16,7 @@ use std::sync::Arc;
 use tidegate_api::{ApiConfig, ApiState, Issuers, listen, run_pushes};
 use tidegate_cluster::broker::BrokerParts;
 use tidegate_cluster::{
-    Broker, BrokerConfig, CHECKPOINT_INTERVAL, Gateway, KafkaAddress, MENDING_BACKOFF, Principal, SteadyClock,
+    Broker, BrokerConfig, CHECKPOINT_INTERVAL, Gateway, KafkaAddress, Principal, REPAIR_BACKOFF, SteadyClock,
 };
 use tidegate_model::security::TokenSecret;
 use tidegate_storage::Store;
@@ -111,7 +111,7 @@ impl Node {
     /// [`StartError::Storage`], [`StartError::Listen`], [`StartError::Random`], [`StartError::Issuer`],
     /// [`StartError::Tls`] or [`StartError::Metrics`].
     pub async fn listen(config: &Config) -> Result<Listening, StartError> {
-        let limits = open_files::share(&config.limits, open_files::raise());
+        let limits = open_files::divide(&config.limits, open_files::raise());
         let config = &Config { limits, ..config.clone() };
         // The directory comes first: its lock keeps a second node from starting.
         let store = open_directory(config).await?;
@@ -337,7 +337,7 @@ impl Parts {
 
     fn broker_config(&self, peer_address: Option<String>) -> BrokerConfig {
         let mut cluster_config: std::collections::BTreeMap<_, _> = self.config.cluster.iter().map(kept).collect();
-        if self.config.peers.as_ref().is_some_and(|peers| peers.founders.len() >= 5) {
+        if self.config.peers.as_ref().is_some_and(|peers| peers.initial_voters.len() >= 5) {
             cluster_config.entry(cluster_config::QUORUM_SIZE.to_owned()).or_insert_with(|| "5".to_owned());
         }
         BrokerConfig {
@@ -361,7 +361,7 @@ impl Parts {
             scan_bytes_per_second: self.config.scan_bytes_per_second,
             scan_pause: self.config.scan_pause,
             producer_expiration: self.config.producer_expiration,
-            mending_backoff: MENDING_BACKOFF,
+            repair_backoff: REPAIR_BACKOFF,
             idempotency_memory: self.config.idempotency_memory,
         }
     }

@@ -30,7 +30,7 @@ pub(crate) fn raise() -> Option<u64> {
 
 /// `limits` reduced to what `open_files` allows. Responses and pushes get a sixteenth each. Connections get half of the
 /// rest, and what a low limit of partitions leaves of the other half.
-pub(crate) fn share(limits: &Limits, open_files: Option<u64>) -> Limits {
+pub(crate) fn divide(limits: &Limits, open_files: Option<u64>) -> Limits {
     let mut shared = limits.clone();
     if let Some(open_files) = open_files {
         let open_files = usize::try_from(open_files).unwrap_or(usize::MAX);
@@ -51,11 +51,11 @@ mod tests {
 
     /// The shares never exceed the limit together, and each is at least 1.
     #[test]
-    fn shares() {
-        let few_partitions = share(&Limits { partitions: 744, ..Limits::default() }, Some(20_000));
+    fn files_are_divided() {
+        let few_partitions = divide(&Limits { partitions: 744, ..Limits::default() }, Some(20_000));
         assert_eq!((few_partitions.connections, few_partitions.partitions), (16_420, 744));
         let of = |open_files: u64, connections: usize| {
-            let shared = share(&Limits { connections, ..Limits::default() }, Some(open_files));
+            let shared = divide(&Limits { connections, ..Limits::default() }, Some(open_files));
             (shared.connections, shared.partitions)
         };
         assert_eq!(of(1_024, 20_000), (336, 336));
@@ -64,7 +64,7 @@ mod tests {
         assert_eq!(of(524_288, 20_000), (20_000, 487_520));
         for open_files in 4..3_000 {
             let Limits { connections, partitions, response_files, push_connections, .. } =
-                share(&Limits::default(), Some(open_files));
+                divide(&Limits::default(), Some(open_files));
             assert!(
                 connections > 0
                     && partitions > 0
@@ -73,7 +73,7 @@ mod tests {
             );
         }
         let limits = Limits::default();
-        assert_eq!(share(&limits, None), limits);
+        assert_eq!(divide(&limits, None), limits);
     }
 
     /// The soft limit is the hard limit afterwards.

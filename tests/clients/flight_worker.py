@@ -23,12 +23,12 @@ def call(action, body):
 
 
 while True:
-    verdicts = {"ack": [], "nack": []}
+    acks = {"ack": [], "nack": []}
     for record in call("receive", {"max_records": 10, "worker": str(os.getpid())})["records"]:
         flight = record["value"]
         if mode == "strict" and not isinstance(flight["row"]["arr_delay"], int):
-            verdicts["nack"].append({"receipt": record["receipt"], "error": "the flight has no arrival"})
+            acks["nack"].append({"receipt": record["receipt"], "error": "the flight has no arrival"})
         else:
             os.write(done, b"%d\n" % flight["n"])
-            verdicts["ack"].append(record["receipt"])
-    call("settle", verdicts)
+            acks["ack"].append(record["receipt"])
+    call("settle", acks)

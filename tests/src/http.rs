@@ -158,8 +158,8 @@ pub fn metric(address: SocketAddr, series: &str) -> io::Result<f64> {
 /// # Errors
 /// Those of [`metric`], or a timeout.
 pub fn await_metric(address: SocketAddr, series: &str, value: u32) -> io::Result<()> {
-    let look = || metric(address, series).map(|now| ((now - f64::from(value)).abs() < 0.5).then_some(())).transpose();
-    if let Some(result) = poll(TIMEOUT, look) {
+    let probe = || metric(address, series).map(|now| ((now - f64::from(value)).abs() < 0.5).then_some(())).transpose();
+    if let Some(result) = poll(TIMEOUT, probe) {
         return result;
     }
     Err(io::Error::new(ErrorKind::TimedOut, format!("{series} is {}, not {value}", metric(address, series)?)))

@@ -206,17 +206,17 @@ fn decode_batch(data: &mut Bytes) -> anyhow::Result<RecordSet> {
     /// The end of a batch's attributes. Their lowest three bits are the codec.
     const ATTRIBUTES_END: usize = 22;
 
-    let unpack = |packed: &mut Bytes, codec| {
+    let decompress = |compressed: &mut Bytes, codec| {
         let mut plain = Vec::new();
         match codec {
-            Compression::Zstd => zstd::stream::copy_decode(packed.as_ref(), &mut plain)?,
-            _ => _ = std::io::copy(&mut lz4_flex::frame::FrameDecoder::new(packed.as_ref()), &mut plain)?,
+            Compression::Zstd => zstd::stream::copy_decode(compressed.as_ref(), &mut plain)?,
+            _ => _ = std::io::copy(&mut lz4_flex::frame::FrameDecoder::new(compressed.as_ref()), &mut plain)?,
         }
         Ok(Bytes::from(plain))
     };
     let codec = data.get(ATTRIBUTES_END).map_or(0, |attributes| attributes & 7);
     if [Compression::Zstd as u8, Compression::Lz4 as u8].contains(&codec) {
-        return RecordBatchDecoder::decode_with_custom_compression(data, Some(unpack));
+        return RecordBatchDecoder::decode_with_custom_compression(data, Some(decompress));
     }
     RecordBatchDecoder::decode(data)
 }

@@ -8,12 +8,12 @@ pub const TIMEOUT: Duration = Duration::from_secs(60);
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(10);
 
-/// Calls `look` until it finds something. Returns `None` after `timeout`.
-pub fn poll<T>(timeout: Duration, mut look: impl FnMut() -> Option<T>) -> Option<T> {
+/// Calls `probe` until it finds something. Returns `None` after `timeout`.
+pub fn poll<T>(timeout: Duration, mut probe: impl FnMut() -> Option<T>) -> Option<T> {
     let begun = Instant::now();
     let mut pause = PAUSE_MIN;
     loop {
-        let found = look();
+        let found = probe();
         if found.is_some() || begun.elapsed() >= timeout {
             return found;
         }

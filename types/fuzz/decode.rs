@@ -26,16 +26,16 @@ fn reads(batch: &StoredBatch) -> bool {
     let Ok(records) = batch.records() else {
         return false;
     };
-    let mut sound = batch.verify().is_ok();
+    let mut is_intact = batch.verify().is_ok();
     for record in &records {
         let Ok(record) = record else {
-            sound = false;
+            is_intact = false;
             continue;
         };
         assert!(record.offset >= batch.header.first_offset() && record.offset <= batch.header.last_offset());
         assert_eq!(record.headers.iter().count(), record.headers.len(), "headers that were counted can be read");
     }
-    sound
+    is_intact
 }
 
 /// Validates the batch as a produce does. With its new offsets, it must be valid again.
@@ -44,10 +44,10 @@ fn validates(batch: &StoredBatch) -> bool {
         return false;
     };
     let base = Offset::new(1_000).unwrap_or(Offset::ZERO);
-    let Some(stamped) = walked.sequence(base, LeaderEpoch::ZERO) else {
+    let Some(sequenced) = walked.sequence(base, LeaderEpoch::ZERO) else {
         return true;
     };
-    let written = StoredBatch::parse(&Bytes::from(stamped.parts().concat()));
+    let written = StoredBatch::parse(&Bytes::from(sequenced.parts().concat()));
     let again = written.map(|written| {
         assert_eq!(written.header.first_offset(), base);
         RecordBatch::validate(&written, true, |_| Ok(())).is_ok()

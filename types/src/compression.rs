@@ -141,9 +141,9 @@ impl Codec {
         Ok(())
     }
 
-    fn read_bounded(self, decoder: impl Read, packed: usize, limit: usize) -> Result<Vec<u8>, CompressionError> {
+    fn read_bounded(self, decoder: impl Read, compressed: usize, limit: usize) -> Result<Vec<u8>, CompressionError> {
         // The first allocation depends on the size of the compressed data, not on any size in it.
-        let mut out = Vec::with_capacity(packed.saturating_mul(3).min(limit));
+        let mut out = Vec::with_capacity(compressed.saturating_mul(3).min(limit));
         decoder.take(limit as u64 + 1).read_to_end(&mut out).map_err(|e| self.malformed(&e))?;
         if out.len() > limit {
             return Err(CompressionError::TooLarge { limit });
@@ -164,10 +164,10 @@ fn xerial_compress(data: &[u8], mut out: Vec<u8>) -> std::io::Result<Vec<u8>> {
     out.extend(1_u32.to_be_bytes());
     let mut encoder = snap::raw::Encoder::new();
     for block in data.chunks(XERIAL_BLOCK_BYTES) {
-        let packed = encoder.compress_vec(block).map_err(std::io::Error::other)?;
-        let length = u32::try_from(packed.len()).map_err(std::io::Error::other)?;
+        let compressed = encoder.compress_vec(block).map_err(std::io::Error::other)?;
+        let length = u32::try_from(compressed.len()).map_err(std::io::Error::other)?;
         out.extend(length.to_be_bytes());
-        out.extend(packed);
+        out.extend(compressed);
     }
     Ok(out)
 }
@@ -224,10 +224,10 @@ mod tests {
         ) {
             let data = data.repeat(repeat);
             for codec in Codec::ALL {
-                let packed = codec.compress(&data).unwrap();
-                prop_assert_eq!(&codec.decompress(&packed, data.len()).unwrap(), &data);
+                let compressed = codec.compress(&data).unwrap();
+                prop_assert_eq!(&codec.decompress(&compressed, data.len()).unwrap(), &data);
                 if !data.is_empty() {
-                    let refused = codec.decompress(&packed, data.len() - 1);
+                    let refused = codec.decompress(&compressed, data.len() - 1);
                     prop_assert_eq!(refused, Err(CompressionError::TooLarge { limit: data.len() - 1 }));
                 }
             }
@@ -273,9 +273,9 @@ mod tests {
             let info = lz4_flex::frame::FrameInfo::new().block_mode(mode);
             let mut encoder = lz4_flex::frame::FrameEncoder::with_frame_info(info, Vec::new());
             encoder.write_all(&data).unwrap();
-            let packed = encoder.finish().unwrap();
-            assert!(Codec::Lz4.decompress(&packed, data.len()).unwrap() == data);
-            assert_eq!(Codec::Lz4.check_framing(&packed).is_ok(), is_accepted);
+            let compressed = encoder.finish().unwrap();
+            assert!(Codec::Lz4.decompress(&compressed, data.len()).unwrap() == data);
+            assert_eq!(Codec::Lz4.check_framing(&compressed).is_ok(), is_accepted);
         }
     }
 

@@ -151,7 +151,7 @@ error_codes! {
     UriTooLong = "uri-too-long", "URI too long", retryable: false, side_effects: None,
         advice: "Shorten the query.";
     /// The head of the request is larger than the node accepts.
-    HeadTooLarge = "head-too-large", "Request head too large", retryable: false, side_effects: None,
+    HeadersTooLarge = "headers-too-large", "Request head too large", retryable: false, side_effects: None,
         advice: "Send fewer or shorter headers.";
     /// The path does not accept the request's content type.
     UnsupportedMediaType = "unsupported-media-type", "Unsupported media type", retryable: false, side_effects: None,
@@ -290,7 +290,7 @@ error_codes! {
         advice: "Repeat the request after `Retry-After` seconds, when the node has restarted.";
     /// The node is fenced, or cut off from the majority of the voters. It serves no requests, because its answers might
     /// be out of date.
-    NodeUnconfirmed = "node-unconfirmed", "Node unconfirmed", retryable: true, side_effects: None,
+    NodeLeaseExpired = "node-lease-expired", "Node lease expired", retryable: true, side_effects: None,
         advice: "Repeat the request on another node. If all nodes answer so, start a majority of the voters.";
     /// The topic is being restored from a backup. It can be neither read nor written until the restore has finished.
     TopicRestoring = "topic-restoring", "Topic is being restored", retryable: true, side_effects: None,

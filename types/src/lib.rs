@@ -63,7 +63,7 @@ pub use id::{ClusterId, NodeId, PartitionIndex, TopicId, TopicPartition};
 pub use limits::Limits;
 pub use name::TopicName;
 pub use offset::{LeaderEpoch, Offset};
-pub use producer_id::{ProducerId, ProducerStamp};
+pub use producer_id::{ProducerId, ProducerSequence};
 pub use record::set::{RecordSet, RecordSetBuilder};
 pub use record::{Encoding, OwnedRecord, Record};
 pub use time::event::{EventTimeError, parse_event_time};

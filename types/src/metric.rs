@@ -136,7 +136,7 @@ pub const DEFINITIONS: &[MetricDefinition] = &[
     gauge("tidegate_group_lag_seconds", &[GROUP, TOPIC], Unit::Seconds, "Age of the oldest record of the topic that the group has not read yet, by its timestamp; 0 if the group has read all."),
     gauge("tidegate_unlisted_groups", &[], Unit::Count, "Pairs of group and topic without their own time series: only 1,000 have them."),
     // Queues.
-    gauge("tidegate_queue_records", &[QUEUE, Label { name: "state", values: &["unread", "ready", "waiting", "timed", "leased", "dying", "dead"] }], Unit::Count, "Records that the queue has not finished, and dead letters that are neither redriven nor discarded. Only the queue's coordinator has its series."),
+    gauge("tidegate_queue_records", &[QUEUE, Label { name: "state", values: &["unread", "ready", "blocked", "delayed", "leased", "dead_lettering", "dead"] }], Unit::Count, "Records that the queue has not finished, and dead letters that are neither redriven nor discarded. Only the queue's coordinator has its series."),
     counter("tidegate_queue_ended_records_total", &[QUEUE, Label { name: "end", values: &["acknowledged", "dead", "expired", "compacted", "lost", "skipped"] }], Unit::Count, "Records that have ended since the queue was created, by their end."),
     gauge("tidegate_queue_oldest_ready_seconds", &[QUEUE], Unit::Seconds, "Age of the record that a worker gets next, by its timestamp or its due time; 0 if no record is ready."),
     gauge("tidegate_queue_stalled", &[QUEUE], Unit::Count, "1 if a limit or an error stops a part of the queue's work; `tidegate queue describe` has the reason."),
@@ -173,10 +173,10 @@ pub const DEFINITIONS: &[MetricDefinition] = &[
     counter("tidegate_replication_sent_bytes_total", &[Label { name: "path", values: &["sendfile", "copy"] }], Unit::Bytes, "Bytes of stored batches sent to followers, by path: `sendfile` from the file to the socket in the kernel, `copy` through the node's memory (below 32 KiB, and with TLS)."),
     counter("tidegate_follower_read_bytes_total", &[], Unit::Bytes, "Bytes of stored batches that this node has read for clients from replicas that it does not lead."),
     counter("tidegate_replication_bytes_total", &[], Unit::Bytes, "Bytes of stored batches that this node has copied from leaders."),
-    counter("tidegate_forwarded_calls_total", &[], Unit::Count, "Calls to the leaders of partitions on other nodes, made for the clients of this node."),
+    counter("tidegate_forwarded_requests_total", &[], Unit::Count, "Calls to the leaders of partitions on other nodes, made for the clients of this node."),
     counter("tidegate_peer_refusals_total", &[], Unit::Count, "Connections to the peer listener that were refused: no node, a failed TLS handshake, a wrong secret, or no common message version."),
     // TLS.
-    gauge("tidegate_clock_error_seconds", &[], Unit::Seconds, "How far the system's clock is from that of most members, or from its own time before a recent jump."),
+    gauge("tidegate_clock_skew_seconds", &[], Unit::Seconds, "How far the system's clock is from that of most members, or from its own time before a recent jump."),
     gauge("tidegate_tls_certificate_expiry_seconds", &[LISTENER], Unit::UnixSeconds, "End of the certificate that the listener uses, in seconds since 1970-01-01 UTC; 0 without TLS."),
     counter("tidegate_tls_reload_failures_total", &[LISTENER], Unit::Count, "Changes of the listener's TLS files that could not be used; the previous files stay in use."),
     counter("tidegate_tls_handshake_failures_total", &[], Unit::Count, "Connections to the client listener whose TLS handshake failed, also those that sent plain HTTP."),
@@ -187,7 +187,7 @@ pub const DEFINITIONS: &[MetricDefinition] = &[
     counter("tidegate_cold_reads_total", &[], Unit::Count, "Reads for fetches that had to wait for the disk; each reads a page of records, or up to 1 MiB of stored batches."),
     counter("tidegate_fetch_bytes_total", &[Label { name: "path", values: &["sendfile", "copy"] }], Unit::Bytes, "Bytes of stored batches sent by `…/batches` and to Kafka's clients, by path: `sendfile` from the file to the socket in the kernel, `copy` through the node's memory (HTTP/2, TLS, small batches between aborted ones)."),
     // Producers and keys.
-    counter("tidegate_produce_replays_total", &[], Unit::Count, "Duplicate requests, which were not written again."),
+    counter("tidegate_produce_duplicates_total", &[], Unit::Count, "Duplicate requests, which were not written again."),
     gauge("tidegate_producers", &[], Unit::Count, "Producers whose state is stored, counted once per partition."),
     gauge("tidegate_idempotency_keys", &[], Unit::Count, "Idempotency keys that are stored, counted once per partition."),
     gauge("tidegate_idempotency_memory_bytes", &[], Unit::Bytes, "Memory for producers and idempotency keys; `idempotency.memory.bytes` is the limit."),
@@ -202,14 +202,14 @@ pub const DEFINITIONS: &[MetricDefinition] = &[
     // The node's start.
     gauge("tidegate_recovery_partitions_remaining", &[], Unit::Count, "Partitions that the starting node has not opened yet."),
     counter("tidegate_recovery_read_bytes_total", &[], Unit::Bytes, "Bytes that the node read to check the logs when it started."),
-    counter("tidegate_recovery_cut_bytes_total", &[], Unit::Bytes, "Bytes of incomplete, unacknowledged writes that the node removed when it started."),
+    counter("tidegate_recovery_truncated_bytes_total", &[], Unit::Bytes, "Bytes of incomplete, unacknowledged writes that the node removed when it started."),
     counter("tidegate_recovery_lost_records_total", &[], Unit::Count, "Records that clients could read before the machine failed, and that are lost; only in topics whose writes are not synced."),
     // Damage and truncation.
     counter("tidegate_scan_bytes_total", &[], Unit::Bytes, "Bytes that the scan for damage has verified."),
     counter("tidegate_replicas_discarded_total", &[], Unit::Count, "Damaged replicas that the node has given up, to copy them anew."),
     counter("tidegate_log_truncations_total", &[], Unit::Count, "Times that a follower has removed records which its leader does not have."),
     counter("tidegate_log_truncated_records_total", &[], Unit::Count, "Records that were removed in this way."),
-    gauge("tidegate_node_confirmed", &[], Unit::Count, "1 while the voters confirm the node, so that it serves requests; otherwise 0."),
+    gauge("tidegate_node_lease_valid", &[], Unit::Count, "1 while the voters confirm the node, so that it serves requests; otherwise 0."),
     // The process.
     gauge("tidegate_build_info", &[open("version")], Unit::Count, "Always 1; the label is the version of the node."),
     counter("process_cpu_seconds_total", &[], Unit::Seconds, "Processor time of the process, user and system."),

@@ -71,7 +71,7 @@ impl ProducerId {
 
 /// A producer with its epoch, and the sequence of a batch's first record. No field is negative.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct ProducerStamp {
+pub struct ProducerSequence {
     /// The producer id.
     pub id: i64,
     /// The producer's epoch.
@@ -80,7 +80,7 @@ pub struct ProducerStamp {
     pub sequence: i32,
 }
 
-impl ProducerStamp {
+impl ProducerSequence {
     /// Whether the id is derived from an `Idempotency-Key`. Otherwise the producer counts its records.
     pub const fn is_idempotency_key(self) -> bool {
         matches!(ProducerId::from_i64(self.id), Some(id) if id.is_idempotency_key())
@@ -129,8 +129,8 @@ mod tests {
         ] {
             assert_eq!(sequences_behind(sequence, last), behind, "{sequence} and {last}");
         }
-        let stamp = ProducerStamp { id: 3, epoch: 1, sequence: i32::MAX };
-        assert_eq!(stamp.advanced_by(2), ProducerStamp { sequence: 1, ..stamp });
+        let producer = ProducerSequence { id: 3, epoch: 1, sequence: i32::MAX };
+        assert_eq!(producer.advanced_by(2), ProducerSequence { sequence: 1, ..producer });
     }
 
     /// The kind of a producer id follows from its highest bits, up to the last id of each kind.

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use crate::id::PartitionIndex;
-use crate::producer_id::{NAMED_IDS, ProducerStamp, TRANSACTIONAL_IDS};
+use crate::producer_id::{NAMED_IDS, ProducerSequence, TRANSACTIONAL_IDS};
 use crate::time::Timestamp;
 
 /// The lower bits of a transactional producer id are random. The ten bits above them name its coordinator.
@@ -45,14 +45,14 @@ impl ProducerEpoch {
     }
 
     /// The stamp of a batch whose first record has this sequence.
-    pub const fn stamp(self, sequence: i32) -> ProducerStamp {
-        ProducerStamp { id: self.id, epoch: self.epoch, sequence }
+    pub const fn with_sequence(self, sequence: i32) -> ProducerSequence {
+        ProducerSequence { id: self.id, epoch: self.epoch, sequence }
     }
 }
 
-impl From<ProducerStamp> for ProducerEpoch {
-    fn from(stamp: ProducerStamp) -> Self {
-        Self { id: stamp.id, epoch: stamp.epoch }
+impl From<ProducerSequence> for ProducerEpoch {
+    fn from(producer: ProducerSequence) -> Self {
+        Self { id: producer.id, epoch: producer.epoch }
     }
 }
 

@@ -10,8 +10,8 @@ import { useEffect, useLayoutEffect, useState } from 'react';
 import { AccountMenu } from './access/AccountMenu';
 import { SignIn } from './access/SignIn';
 import { callerQuery, clusterQuery, isProblem, queries } from './api';
-import { HealthLink, Troubles } from './cluster/Health';
-import { clusterTroubles } from './cluster/troubles';
+import { HealthLink, Problems } from './cluster/Health';
+import { clusterProblems } from './cluster/problems';
 import { time } from './lib/format';
 import { LOCAL_ZONE, type Preferences, setPreferences, usePreferences } from './lib/preferences';
 import { t } from './lib/text';
@@ -61,7 +61,7 @@ export function Shell() {
         {/* Texts and times are made by plain functions, so the page is built anew when a preference changes. */}
         {isIn && <Outlet key={language + zone} />}
         {data && !caller && <SignIn hasEnded={Boolean(data.hasEnded)} />}
-        {!data && isProblem(error) && <Unconfirmed />}
+        {!data && isProblem(error) && <NodeLeaseExpired />}
         {!data && <Loaded query={session}>{() => null}</Loaded>}
       </main>
     </>
@@ -69,9 +69,9 @@ export function Shell() {
 }
 
 /** A node without a majority answers few requests, but it still tells why. */
-function Unconfirmed() {
+function NodeLeaseExpired() {
   const cluster = useQuery(clusterQuery).data;
-  return <Stack mb="md">{cluster && <Troubles troubles={clusterTroubles(cluster)} />}</Stack>;
+  return <Stack mb="md">{cluster && <Problems problems={clusterProblems(cluster)} />}</Stack>;
 }
 
 function Navigation() {

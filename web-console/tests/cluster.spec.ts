@@ -3,7 +3,7 @@
 import { randomBytes } from 'node:crypto';
 import type { Page } from '@playwright/test';
 import { button, choose, expect, field, rows, section, submit, test } from './fixtures';
-import { expectGoodLooks, LOOKS } from './looks';
+import { checkAppearance, APPEARANCES } from './appearance';
 import { Nodes } from './nodes';
 
 let nodes: Nodes;
@@ -68,7 +68,7 @@ test('leadership is transferred, drained, and given back', async ({ page }) => {
   await open(page, 'topics/led/overview');
   await choose(page, 'Manage partition 0', 'Transfer leadership');
   await field(page, 'Leader').selectOption('3');
-  await expectGoodLooks(page, 'light-transfer');
+  await checkAppearance(page, 'light-transfer');
   await submit(page).click();
   await expect(leaders(page)).toHaveText(['3']);
   await expect(replicas(page)).toHaveText(['3', '1', '2']);
@@ -155,19 +155,19 @@ test('the views of a damaged cluster fit and are accessible, and an unclean elec
   await nodes.shows('/v1/cluster', { nodes: [{ state: 'online' }, { state: 'fenced' }, { state: 'online' }] });
 
   // Only the language needs a page of its own.
-  const [chinese, wide] = [await browser.newPage(LOOKS.chinese), page.viewportSize()!];
+  const [chinese, wide] = [await browser.newPage(APPEARANCES.chinese), page.viewportSize()!];
   for (const [name, [view, loaded]] of Object.entries(VIEWS)) {
-    const check = async (page: Page, look: string) => {
+    const check = async (page: Page, appearance: string) => {
       await page.locator(loaded).first().scrollIntoViewIfNeeded();
-      await expectGoodLooks(page, `${look}-${name}`);
+      await checkAppearance(page, `${appearance}-${name}`);
     };
     await Promise.all([open(page, view), open(chinese, view)]);
     await Promise.all([check(page, 'light'), check(chinese, 'chinese')]);
-    await page.emulateMedia(LOOKS.dark);
+    await page.emulateMedia(APPEARANCES.dark);
     await page.locator('html[data-mantine-color-scheme=dark]').waitFor();
     await check(page, 'dark');
     await page.emulateMedia({ colorScheme: 'light' });
-    await page.setViewportSize(LOOKS.narrow.viewport);
+    await page.setViewportSize(APPEARANCES.narrow.viewport);
     await expect(page.locator('th', { hasText: /Share|Disk/ })).toHaveCount(0);
     await check(page, 'narrow');
     await page.setViewportSize(wide);

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import type { Page } from '@playwright/test';
 import { zh } from '../src/lib/zh';
 import { button, expect, field, LONG_NAME, rows, section, test } from './fixtures';
-import { expectGoodLooks, LOOKS } from './looks';
+import { checkAppearance, APPEARANCES } from './appearance';
 import { Site } from './site';
 
 /** Each view, and something that it has when it is loaded. */
@@ -34,8 +34,8 @@ const VIEWS = {
   lost: ['no/such/page', 'h1'],
 } as const;
 
-for (const [look, options] of Object.entries(LOOKS)) {
-  test.describe(look, () => {
+for (const [appearance, options] of Object.entries(APPEARANCES)) {
+  test.describe(appearance, () => {
     test.use(options);
     test('all views fit and are accessible', async ({ page, open, expected }) => {
       test.slow();
@@ -43,11 +43,11 @@ for (const [look, options] of Object.entries(LOOKS)) {
       for (const [name, [view, loaded]] of Object.entries(VIEWS)) {
         await open(view);
         await page.locator(loaded).first().waitFor();
-        await expectGoodLooks(page, `${look}-${name}`);
+        await checkAppearance(page, `${appearance}-${name}`);
       }
       await page.keyboard.press('Control+k');
       await page.getByRole('option').nth(10).waitFor();
-      await expectGoodLooks(page, `${look}-palette`);
+      await checkAppearance(page, `${appearance}-palette`);
     });
   });
 }
@@ -62,14 +62,14 @@ test('a new node is empty, and a damaged partition is shown with its advice', as
   ] as const) {
     await page.goto(`${site.url}/console/${view}`);
     await expect(page.getByText(text)).toBeVisible();
-    await expectGoodLooks(page, `empty-${view}`);
+    await checkAppearance(page, `empty-${view}`);
   }
   await expect(rows(page, 'Nodes')).toContainText(/free of \d/);
   await expect(button(page, /Drain|Move replicas|Elect/)).toHaveCount(0);
   await page.route('**/v1/stats/topics*', () => {});
   await section(page, 'Topics').click();
   await expect(page.getByRole('status', { name: 'Loading' })).toBeVisible();
-  await expectGoodLooks(page, 'empty-loading');
+  await checkAppearance(page, 'empty-loading');
   await page.goto('about:blank');
   await page.unrouteAll();
 
@@ -83,7 +83,7 @@ test('a new node is empty, and a damaged partition is shown with its advice', as
   await section(page, 'A partition is offline').click();
   await page.getByRole('link', { name: 'Show all faults' }).click();
   await expect(page.getByRole('alert')).toHaveText([/A partition is offline.*damaged · Partition 1.*Next step: .*repair/]);
-  await expectGoodLooks(page, 'empty-fault');
+  await checkAppearance(page, 'empty-fault');
   await page.goto('about:blank');
   await site.close();
 });
@@ -117,7 +117,7 @@ test('the overview names one cause once', async ({ page, open }) => {
   const fault = (code: string) => ({ code, node_id: 1, detail: 'a detail', advice: 'an advice', since: 0 });
   const causes: [string[], RegExp][] = [
     [['disk-full'], /^The disk of node 1 is full.*4 partitions lack a replica/],
-    [['node-unconfirmed', 'no-controller', 'node-silent'], /^This node reaches no majority.*Node 1: a detail/],
+    [['node-lease-expired', 'no-controller', 'node-unresponsive'], /^This node reaches no majority.*Node 1: a detail/],
   ];
   for (const [codes, text] of causes) {
     await page.route('**/v1/cluster', async (route) => {

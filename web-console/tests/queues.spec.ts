@@ -2,7 +2,7 @@
 
 import { expect, test } from '@playwright/test';
 import { button, field, rows, submit } from './fixtures';
-import { expectGoodLooks, LOOKS } from './looks';
+import { checkAppearance, APPEARANCES } from './appearance';
 import { Site } from './site';
 
 let site: Site;
@@ -10,7 +10,7 @@ test.beforeAll(async () => void (site = await Site.open()));
 test.afterAll(() => site.close());
 
 /** Gives a queue that orders `topic` by key a stuck key and two dead letters. */
-async function trouble(queue: string, topic: string) {
+async function createFailingQueue(queue: string, topic: string) {
   await site.produce(
     topic,
     ['ann', 'bob', 'eve', 'ann', 'ann'].map((key, order) => ({ key, value: { order, to: `${key}@example.org` } })),
@@ -34,7 +34,7 @@ test('a queue is created, its dead letters are chosen, and it is paused and dele
   await submit(page).click();
   await expect(page.getByRole('heading', { name: 'mail' })).toBeVisible();
 
-  await trouble('mail', 'orders');
+  await createFailingQueue('mail', 'orders');
   await page.reload();
   await expect(rows(page, 'Keys with the most records')).toHaveText([/ann.*the mail server is busy13$/]);
   const letters = page.getByRole('table', { name: 'Records', exact: true }).locator('tbody tr');
@@ -58,19 +58,19 @@ test('the views of queues fit and are accessible', async ({ browser }) => {
   await site.create('invoices', 1);
   await site.call('PUT', '/v1/queues/reminders', { topics: ['invoices'], order: 'key' });
   await site.call('PUT', '/v1/queues/hooks', { topics: ['invoices'], push: { url: 'http://127.0.0.1:9/hooks' } });
-  await trouble('reminders', 'invoices');
+  await createFailingQueue('reminders', 'invoices');
   const views = {
     queues: ['queues', 'tbody tr'],
     queue: ['queues/reminders', 'tbody button'],
     pushes: ['queues/hooks', 'table[aria-label=Pushes], table[aria-label=推送]'],
   } as const;
 
-  for (const [look, options] of Object.entries(LOOKS)) {
+  for (const [appearance, options] of Object.entries(APPEARANCES)) {
     const page = await browser.newPage(options);
     for (const [name, [view, loaded]] of Object.entries(views)) {
       await page.goto(`${site.url}/console/${view}`);
       await page.locator(loaded).first().scrollIntoViewIfNeeded();
-      await expectGoodLooks(page, `${look}-${name}`);
+      await checkAppearance(page, `${appearance}-${name}`);
     }
     await page.close();
   }

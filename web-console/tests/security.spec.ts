@@ -3,7 +3,7 @@
 import { test as base, expect, type Page } from '@playwright/test';
 import { addUser, GROUP, guardedSite, OTHER_GROUP, OTHER_TOPIC, PASSWORD, QUEUE, reading, RECORD, startSession, TOPIC } from './accounts';
 import { button, choose, field, rows, submit } from './fixtures';
-import { expectGoodLooks, LOOKS } from './looks';
+import { checkAppearance, APPEARANCES } from './appearance';
 import { Provider } from './provider';
 import { Site } from './site';
 
@@ -214,10 +214,10 @@ test('the page of access lists, checks and revokes', async ({ page, open, guarde
   await page.getByRole('link', { name: 'ACLs' }).click();
   await expect(rows(page, 'ACLs').filter({ hasText: 'User:erik' })).toContainText(`allow readtopic ${TOPIC}`);
   await field(page, 'Principal').fill('User:erik');
-  for (const [topic, verdict] of Object.entries({ [TOPIC]: /^Allowed/, [OTHER_TOPIC]: /^Refused/ })) {
+  for (const [topic, decision] of Object.entries({ [TOPIC]: /^Allowed/, [OTHER_TOPIC]: /^Refused/ })) {
     await field(page, 'Name').fill(topic);
     await button(page, 'Check').click();
-    await expect(page.getByRole('status')).toHaveText(verdict);
+    await expect(page.getByRole('status')).toHaveText(decision);
   }
   await page.getByRole('link', { name: 'Keys and tokens' }).click();
   const row = rows(page, 'Keys and tokens').filter({ hasText: 'User:erik' });
@@ -320,13 +320,13 @@ test('an open node has no sign-in', async ({ page }) => {
   await site.close();
 });
 
-for (const [look, options] of Object.entries(LOOKS)) {
-  test.describe(look, () => {
+for (const [appearance, options] of Object.entries(APPEARANCES)) {
+  test.describe(appearance, () => {
     test.use(options);
     test('the views of accounts fit and are accessible', async ({ page, open, guarded }) => {
       const views = [
         ['sign-in', undefined, 'topics', 'form'],
-        ['no-right', await addUser(guarded, `a.long.name.for.${look}@example.org`, [TOPIC]), 'cluster', '[role=alert]'],
+        ['no-right', await addUser(guarded, `a.long.name.for.${appearance}@example.org`, [TOPIC]), 'cluster', '[role=alert]'],
         ['access', guarded.key, 'access', 'section:nth-of-type(3) tbody'],
         ['grant', undefined, 'access/acls?dialog=add', '[role=dialog]'],
         ['audit', undefined, 'access/audit', 'tbody'],
@@ -335,7 +335,7 @@ for (const [look, options] of Object.entries(LOOKS)) {
         if (token) await startSession(page, guarded.url, token);
         await open(view);
         await page.locator(loaded).waitFor();
-        await expectGoodLooks(page, `${look}-${name}`);
+        await checkAppearance(page, `${appearance}-${name}`);
       }
     });
   });

@@ -2,7 +2,7 @@
 
 import { expect, test } from '@playwright/test';
 import { button, field, rows, submit } from './fixtures';
-import { expectGoodLooks, LOOKS } from './looks';
+import { checkAppearance, APPEARANCES } from './appearance';
 import { Site } from './site';
 
 let site: Site;
@@ -61,12 +61,12 @@ test('the views of transactions fit and are accessible', async ({ browser }) => 
     waits: ['topics/invoices/overview', `tbody a[title="${id}"]`],
   } as const;
 
-  for (const [look, options] of Object.entries(LOOKS)) {
+  for (const [appearance, options] of Object.entries(APPEARANCES)) {
     const page = await browser.newPage(options);
     for (const [name, [view, loaded]] of Object.entries(views)) {
       await page.goto(`${site.url}/console/${view}`);
       await page.locator(loaded).first().scrollIntoViewIfNeeded();
-      await expectGoodLooks(page, `${look}-${name}`);
+      await checkAppearance(page, `${appearance}-${name}`);
     }
     await page.close();
   }

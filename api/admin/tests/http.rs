@@ -26,7 +26,7 @@ fn operations() -> Vec<(String, String)> {
     let document: Value = serde_json::from_str(include_str!("../../../openapi/openapi.json")).unwrap();
     let mut all = Vec::new();
     for (path, item) in document["paths"].as_object().unwrap() {
-        let values = "topic t,partition 0,offset 17,node_id 1,name p,group g,member m,queue q,receipt r,verdict ack,\
+        let values = "topic t,partition 0,offset 17,node_id 1,name p,group g,member m,queue q,receipt r,ack_type ack,\
             reassignment_id 7,user u,\
             token_id 0000000000000007,transactional_id n,step 0,transaction_id 10c7f3a95e21b04d0007019aa4f05c3a";
         let filled = values
@@ -271,7 +271,7 @@ async fn large_heads_are_refused() {
     let node = Node::start(ApiConfig::default()).await;
     let long = |bytes: usize| format!("x-long: {}\r\n", "x".repeat(bytes));
     assert_eq!(node.call("GET", "/livez", &long(20_000)).await.status, 200);
-    assert_eq!(node.call("GET", "/livez", &long(33_000)).await.problem(), (431, "head-too-large".to_owned()));
+    assert_eq!(node.call("GET", "/livez", &long(33_000)).await.problem(), (431, "headers-too-large".to_owned()));
     assert_eq!(node.call("GET", "/livez", &long(200_000)).await.status, 431);
     assert_eq!(
         node.call("GET", &format!("/livez?{}", "x".repeat(9000)), "").await.problem(),

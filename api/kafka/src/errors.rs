@@ -46,7 +46,7 @@ pub fn text(value: impl Display) -> StrBytes {
 }
 
 fn translate(error: &Error) -> Kafka {
-    if let Error::Access(AccessError::Forbidden { right: Some((_, resource)), .. }) = error {
+    if let Error::Access(AccessError::Forbidden { permission: Some((_, resource)), .. }) = error {
         return match resource {
             ResourceType::Topic => Kafka::TopicAuthorizationFailed,
             ResourceType::Group => Kafka::GroupAuthorizationFailed,
@@ -88,7 +88,7 @@ fn translate(error: &Error) -> Kafka {
         Own::GroupNotEmpty => Kafka::NonEmptyGroup,
 
         Own::NotLeader | Own::LeaderUnavailable | Own::TopicRestoring => Kafka::NotLeaderOrFollower,
-        Own::Starting | Own::Draining | Own::NodeUnconfirmed => Kafka::NotLeaderOrFollower,
+        Own::Starting | Own::Draining | Own::NodeLeaseExpired => Kafka::NotLeaderOrFollower,
         Own::NotEnoughReplicas => Kafka::NotEnoughReplicas,
         Own::StorageFailed | Own::CorruptLog | Own::StorageFull | Own::TooManyOpenFiles => Kafka::KafkaStorageError,
         Own::WriteTimeout | Own::MetadataUnavailable | Own::Overloaded | Own::QuotaExceeded => Kafka::RequestTimedOut,

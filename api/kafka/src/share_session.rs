@@ -33,13 +33,13 @@ pub struct ShareSession {
     /// That of the next request.
     pub epoch: i32,
     pub partitions: BTreeSet<PartitionKey>,
-    held: BTreeMap<PartitionKey, RangeMap<i64, Hold>>,
+    held: BTreeMap<PartitionKey, RangeMap<i64, AcquiredRange>>,
     memory: Option<Permit>,
 }
 
 /// Consecutive records under one lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Hold {
+struct AcquiredRange {
     source: SourceIndex,
     /// From the offsets that the client has to those of the source. They differ after a redrive.
     shift: i64,
@@ -55,7 +55,7 @@ impl ShareSession {
 
     /// Notes a record that the client holds up to a time.
     pub fn hold(&mut self, at: PartitionKey, offset: i64, Receipt { address, lease }: Receipt, until: Instant) {
-        let hold = Hold { source: address.source, shift: address.offset.to_i64() - offset, lease, until };
+        let hold = AcquiredRange { source: address.source, shift: address.offset.to_i64() - offset, lease, until };
         self.held.entry(at).or_default().insert(offset..offset + 1, hold);
     }
 
@@ -65,7 +65,9 @@ impl ShareSession {
         let Some(held) = self.held.get_mut(&at).filter(|_| !offsets.is_empty()) else { return Vec::new() };
         let mut taken = Vec::new();
         let now = Instant::now();
-        for (range, Hold { source, shift, lease, .. }) in held.overlapping(&offsets).filter(|(_, it)| it.until > now) {
+        for (range, AcquiredRange { source, shift, lease, .. }) in
+            held.overlapping(&offsets).filter(|(_, it)| it.until > now)
+        {
             for offset in range.start.max(offsets.start)..range.end.min(offsets.end) {
                 let address = Offset::from_i64(offset + shift).map(|offset| Address { source: *source, offset });
                 taken.extend(address.map(|address| (offset, Receipt { address, lease: *lease })));

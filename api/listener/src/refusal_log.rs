@@ -14,10 +14,10 @@ const LINE_CHARS_MAX: usize = 500;
 
 /// The lines about one kind of refusal. A flood of one kind does not hide the others.
 #[derive(Debug, Default)]
-pub struct RefusalLog(Mutex<Vec<Written>>);
+pub struct RefusalLog(Mutex<Vec<LoggedLine>>);
 
 #[derive(Debug)]
-struct Written {
+struct LoggedLine {
     line: String,
     at: Instant,
 }
@@ -39,7 +39,7 @@ impl RefusalLog {
             return None;
         }
 
-        recent.push(Written { line: line.clone(), at: now });
+        recent.push(LoggedLine { line: line.clone(), at: now });
         Some(if recent.len() == LINES_MAX {
             format!("{line} (more refusals of this kind are not logged for now)")
         } else {

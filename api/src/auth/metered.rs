@@ -11,7 +11,7 @@ use tidegate_cluster::{Error, Gateway};
 use tidegate_model::security::{Direction, InFlight};
 use tokio::time::{Sleep, sleep};
 
-use super::revocation::RightsWatch;
+use super::revocation::PermissionsWatch;
 
 /// A request body of at most this size is counted by its stated length, which is cheaper than watching it.
 const SMALL_BYTES_MAX: u64 = 16 << 10;
@@ -68,20 +68,20 @@ struct Metered {
     direction: Direction,
     is_stream: bool,
     pause: Pause,
-    rights: RightsWatch,
+    permissions: PermissionsWatch,
     _in_flight: InFlight,
 }
 
 impl Metered {
     fn new(body: Body, caller: Gateway, direction: Direction) -> Self {
         let pause = Pause::default();
-        let rights = RightsWatch::default();
-        Self { body, caller, direction, is_stream: true, pause, rights, _in_flight: InFlight::default() }
+        let permissions = PermissionsWatch::default();
+        Self { body, caller, direction, is_stream: true, pause, permissions, _in_flight: InFlight::default() }
     }
 
     /// Waits until the caller's credential has ended.
     fn poll_end(&mut self, context: &mut Context<'_>) -> Poll<Error> {
-        let is_due = self.rights.is_due(&self.caller, context);
+        let is_due = self.permissions.is_due(&self.caller, context);
         is_due.then(|| self.caller.check_credential().err()).flatten().map_or(Poll::Pending, Poll::Ready)
     }
 }

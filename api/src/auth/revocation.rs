@@ -9,7 +9,7 @@ use tidegate_model::security::Revision;
 
 /// Watches the rights of one caller.
 #[derive(Default)]
-pub(crate) struct RightsWatch {
+pub(crate) struct PermissionsWatch {
     checked: Option<Checked>,
 }
 
@@ -19,7 +19,7 @@ struct Checked {
     changed: BoxFuture<'static, ()>,
 }
 
-impl RightsWatch {
+impl PermissionsWatch {
     /// Whether the rights have to be checked now: at the first call, and after each possible change. The task is woken
     /// for the next one.
     pub(crate) fn is_due(&mut self, caller: &Gateway, context: &mut Context<'_>) -> bool {
@@ -32,7 +32,7 @@ impl RightsWatch {
             return false;
         }
         // The next wait begins before the check, so no change falls between the two.
-        let (revision, changed) = caller.until_rights_change();
+        let (revision, changed) = caller.until_permissions_change();
         self.checked = Some(Checked { revision, changed: Box::pin(changed) });
         context.waker().wake_by_ref();
         true

@@ -25,21 +25,21 @@ pub enum Need {
     /// Any valid credential. The response has only what the caller may see.
     Authenticated,
     /// The right on the resource in the path, or else on those in the body.
-    Right(Operation, ResourceType),
+    Permission(Operation, ResourceType),
     /// `alter` on the cluster, and no scope.
     Administrator,
 }
 
 const fn topic(operation: Operation) -> Need {
-    Need::Right(operation, ResourceType::Topic)
+    Need::Permission(operation, ResourceType::Topic)
 }
 
 const fn group(operation: Operation) -> Need {
-    Need::Right(operation, ResourceType::Group)
+    Need::Permission(operation, ResourceType::Group)
 }
 
 const fn cluster(operation: Operation) -> Need {
-    Need::Right(operation, ResourceType::Cluster)
+    Need::Permission(operation, ResourceType::Cluster)
 }
 
 const CHANGE: Option<AuditKind> = Some(AuditKind::Change);
@@ -73,7 +73,7 @@ const RULES: &[(Need, Option<AuditKind>, &str)] = &[
     (topic(Operation::Write), None, "executeTransaction beginTransaction writeTransactionStep"),
     (Need::Authenticated, None, "commitTransaction getTransaction listTransactions"),
     (Need::Authenticated, CHANGE, "abortTransaction"),
-    (Need::Right(Operation::Write, ResourceType::TransactionalId), None, "claimTransactionalId"),
+    (Need::Permission(Operation::Write, ResourceType::TransactionalId), None, "claimTransactionalId"),
     (group(Operation::Describe), None, "getGroup getGroupLag getGroupOffsets getGroupStats"),
     (
         group(Operation::Read),
@@ -136,7 +136,7 @@ impl Need {
             Self::Public => "public".to_owned(),
             Self::Optional => "optional".to_owned(),
             Self::Authenticated => "authenticated".to_owned(),
-            Self::Right(operation, resource_type) => format!("{} {}", operation.as_str(), resource_type.as_str()),
+            Self::Permission(operation, resource_type) => format!("{} {}", operation.as_str(), resource_type.as_str()),
             Self::Administrator => "administrator".to_owned(),
         }
     }
@@ -160,7 +160,7 @@ impl Rule {
 
     /// Whether it needs a right on the cluster.
     pub(crate) const fn is_for_operators(self) -> bool {
-        matches!(self.need, Need::Administrator | Need::Right(_, ResourceType::Cluster))
+        matches!(self.need, Need::Administrator | Need::Permission(_, ResourceType::Cluster))
     }
 
     /// # Errors
@@ -172,11 +172,11 @@ impl Rule {
         }
         match (self.need, self.segment) {
             (Need::Administrator, _) => caller.authorize_administrator(),
-            (Need::Right(operation, ResourceType::Cluster), _) => caller.authorize(operation, Resource::CLUSTER),
-            (Need::Right(operation, resource_type), Some(segment)) => {
+            (Need::Permission(operation, ResourceType::Cluster), _) => caller.authorize(operation, Resource::CLUSTER),
+            (Need::Permission(operation, resource_type), Some(segment)) => {
                 caller.authorize(operation, Resource { resource_type, name: &decoded_segment(path, segment) })
             }
-            (Need::Public | Need::Optional | Need::Authenticated | Need::Right(..), _) => Ok(()),
+            (Need::Public | Need::Optional | Need::Authenticated | Need::Permission(..), _) => Ok(()),
         }
     }
 }

@@ -53,7 +53,7 @@ impl From<tidegate_cluster::Error> for ApiError {
             Error::NodeNotFound(node) => problem.with_some("node_id", u32::try_from(node.get()).ok()),
             Error::NotEnoughReplicas { .. }
             | Error::NoController
-            | Error::Unconfirmed
+            | Error::NodeLeaseExpired
             | Error::ClusterChangeRefused(_) => problem,
             Error::ReassignmentNotFound | Error::ReassignmentInProgress(_) | Error::PartitionsAdded => problem,
             Error::Quorum(_) | Error::TooManyPartitions { .. } | Error::Cursor(_) => problem,
@@ -97,9 +97,9 @@ fn access_extras(problem: ApiError, error: AccessError) -> ApiError {
             };
             problem.with("reason", fault.as_str()).header(WWW_AUTHENTICATE, HeaderValue::from_static(challenge))
         }
-        AccessError::Forbidden { right, name, .. } => problem
-            .with_some("operation", right.map(|(operation, _)| operation.as_str()))
-            .with_some("resource_type", right.map(|(_, resource_type)| resource_type.as_str()))
+        AccessError::Forbidden { permission, name, .. } => problem
+            .with_some("operation", permission.map(|(operation, _)| operation.as_str()))
+            .with_some("resource_type", permission.map(|(_, resource_type)| resource_type.as_str()))
             .with_some("resource", name),
         AccessError::QuotaExceeded { quota, retry_after } => {
             metrics::counter!("tidegate_access_refusals_total", "code" => problem.code().as_str()).increment(1);

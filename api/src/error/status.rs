@@ -28,7 +28,7 @@ pub const fn status_of(code: ErrorCode) -> StatusCode {
         | E::PartitionNotAssigned | E::InconsistentAssignor | E::SnapshotInterrupted => StatusCode::CONFLICT,
         E::BodyTooLarge | E::RecordTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
         E::UriTooLong => StatusCode::URI_TOO_LONG,
-        E::HeadTooLarge => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
+        E::HeadersTooLarge => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
         E::UnsupportedMediaType | E::UnsupportedContentEncoding => StatusCode::UNSUPPORTED_MEDIA_TYPE,
         E::OffsetOutOfRange => StatusCode::RANGE_NOT_SATISFIABLE,
         E::TooManyInFlight | E::QuotaExceeded => StatusCode::TOO_MANY_REQUESTS,
@@ -36,7 +36,7 @@ pub const fn status_of(code: ErrorCode) -> StatusCode {
         E::RecordRejected | E::ValidationFailed | E::CorruptBatch | E::FilterTooExpensive | E::UnknownConfig
         | E::UnknownProducerId | E::IdempotencyKeyReused => StatusCode::UNPROCESSABLE_ENTITY,
         E::Internal | E::CorruptLog => StatusCode::INTERNAL_SERVER_ERROR,
-        E::Starting | E::Draining | E::NodeUnconfirmed | E::TopicRestoring | E::Overloaded | E::IssuerUnavailable
+        E::Starting | E::Draining | E::NodeLeaseExpired | E::TopicRestoring | E::Overloaded | E::IssuerUnavailable
         | E::LeaderUnavailable | E::NotEnoughReplicas | E::StorageFailed | E::StorageFull | E::TooManyOpenFiles
         => StatusCode::SERVICE_UNAVAILABLE,
         E::MetadataUnavailable | E::WriteTimeout | E::PartialWrite => StatusCode::GATEWAY_TIMEOUT,

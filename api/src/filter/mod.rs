@@ -90,13 +90,13 @@ pub(crate) use with_filter_fields;
 
 /// How many records a filter has seen.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Tally {
+pub(crate) struct FilterCounts {
     pub(crate) scanned: u64,
     /// Those for which the expression had no result, for example because a field is missing. They do not match.
     pub(crate) errors: u64,
 }
 
-impl std::ops::Add for Tally {
+impl std::ops::Add for FilterCounts {
     type Output = Self;
 
     fn add(self, other: Self) -> Self {
@@ -206,7 +206,7 @@ impl Filter {
         &self,
         partition: PartitionIndex,
         record: &Record<'_>,
-        tally: &mut Tally,
+        tally: &mut FilterCounts,
     ) -> Result<bool, TooExpensive> {
         let has = |(name, value): &(String, String)| {
             record.headers.iter().any(|it| it.name == name && it.value == Some(value.as_bytes()))

@@ -17,7 +17,7 @@ fn result(filter: &Filter, value: &str) -> Result<Option<bool>, TooExpensive> {
     let headers = [Header { name: "to", value: Some(b"http://a") }, Header { name: "to", value: Some(b"b") }];
     let stored = batch(5, &[(Encoding::Json, Some(b"user-1"), Some(value.as_bytes()), &headers)]);
     let records = StoredBatch::parse(&stored.into()).unwrap().records().unwrap();
-    let mut tally = Tally::default();
+    let mut tally = FilterCounts::default();
     let matches = filter.matches(PartitionIndex::new(3), &records.iter().next().unwrap().unwrap(), &mut tally)?;
     Ok((tally.errors == 0).then_some(matches))
 }

@@ -31,18 +31,18 @@ type Slot = Arc<OnceCell<Option<Arc<Chunk>>>>;
 #[derive(Debug, Default)]
 pub(crate) struct LiveCache {
     shared: Mutex<HashMap<(LogVersion, Format), Weak<Source>>>,
-    charges: Mutex<Charges>,
+    charges: Mutex<CacheUsage>,
 }
 
 /// The memory that slots take, oldest first.
 #[derive(Debug, Default)]
-struct Charges {
-    queue: VecDeque<Charge>,
+struct CacheUsage {
+    queue: VecDeque<SlotUsage>,
     bytes: usize,
 }
 
 #[derive(Debug)]
-struct Charge {
+struct SlotUsage {
     source: Weak<Source>,
     start: Offset,
     bytes: usize,
@@ -90,10 +90,10 @@ impl LiveCache {
 
     fn charge(&self, source: &Arc<Source>, start: Offset, bytes: usize) {
         let mut charges = self.charges.lock();
-        charges.queue.push_back(Charge { source: Arc::downgrade(source), start, bytes });
+        charges.queue.push_back(SlotUsage { source: Arc::downgrade(source), start, bytes });
         charges.bytes += bytes;
         while charges.bytes > CHUNKS_BYTES
-            && let Some(Charge { source, start, bytes }) = charges.queue.pop_front()
+            && let Some(SlotUsage { source, start, bytes }) = charges.queue.pop_front()
         {
             charges.bytes -= bytes;
             if let Some(source) = source.upgrade() {
@@ -140,7 +140,7 @@ impl Source {
         };
         let end = self.selection.only.as_ref().map_or(next, |only| next.min(only.end));
         let is_expensive = self.selection.filter.as_ref().is_some_and(|filter| filter.is_expensive());
-        let work = if is_expensive { Work::Unpacking } else { Work::on_batches(&batches) };
+        let work = if is_expensive { Work::Heavy } else { Work::on_batches(&batches) };
         let source = Arc::clone(self);
         let memory = gateway.response_memory().clone();
         let encoding = self.log.value_encoding();

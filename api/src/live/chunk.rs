@@ -7,13 +7,13 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use tidegate_cluster::{LatestOffsets, Limit};
-use tidegate_types::batch::Excerpt;
+use tidegate_types::batch::BatchBase;
 use tidegate_types::limits::BATCH_HEADER_BYTES;
 use tidegate_types::{Codec, Encoding, Offset, PartitionIndex, Record, StoredBatch, StoredBatches, Timestamp};
 
 use crate::error::ApiError;
-use crate::filter::{Filter, SCAN_TIME, Tally};
-use crate::records::unpack::{UnpackError, unpack};
+use crate::filter::{Filter, FilterCounts, SCAN_TIME};
+use crate::records::decompress::{DecompressError, decompress};
 use crate::records::write_json::{RecordWriter, ValueFormat};
 
 /// The size of a chunk without its last record.
@@ -52,7 +52,7 @@ pub(super) struct Entry {
     /// Where the record ends in [`Chunk::encoded`].
     end: usize,
     /// The tally of the chunk up to and including this record.
-    tally: Tally,
+    tally: FilterCounts,
 }
 
 /// The selected records of a range of offsets.
@@ -65,14 +65,14 @@ pub(super) struct Chunk {
     /// In JSON, a comma follows each record.
     encoded: Vec<u8>,
     /// The base of the records in [`Format::Batches`].
-    excerpt: Option<Excerpt>,
+    excerpt: Option<BatchBase>,
     /// Compressed batches whose records are all selected.
-    packed: Vec<PackedBatch>,
-    tally: Tally,
+    compressed: Vec<CompressedBatch>,
+    tally: FilterCounts,
 }
 
 #[derive(Debug)]
-struct PackedBatch {
+struct CompressedBatch {
     entries: Range<usize>,
     codec: Codec,
     bytes: Vec<u8>,
@@ -84,7 +84,7 @@ pub(super) struct Run {
     pub(super) entries: Range<usize>,
     pub(super) cost: Credit,
     /// The index of the compressed batch that is sent for them.
-    packed: Option<usize>,
+    compressed: Option<usize>,
 }
 
 impl Chunk {
@@ -92,7 +92,7 @@ impl Chunk {
     /// cannot be read.
     ///
     /// # Errors
-    /// As [`UnpackError::into_problem`], if that happens at the first offset.
+    /// As [`DecompressError::into_problem`], if that happens at the first offset.
     pub(super) fn encode(
         partition: PartitionIndex,
         encoding: Encoding,
@@ -114,8 +114,8 @@ impl Chunk {
             entries: Vec::new(),
             encoded: Vec::new(),
             excerpt: None,
-            packed: Vec::new(),
-            tally: Tally::default(),
+            compressed: Vec::new(),
+            tally: FilterCounts::default(),
         };
         let mut encoder = Encoder { chunk, partition, end: offsets.end, selection, json };
         let stop = StoredBatches::new(batches)
@@ -139,7 +139,7 @@ impl Chunk {
     pub(super) fn memory(&self) -> usize {
         self.encoded.capacity()
             + self.entries.capacity() * size_of::<Entry>()
-            + self.packed.iter().map(|it| it.bytes.len()).sum::<usize>()
+            + self.compressed.iter().map(|it| it.bytes.len()).sum::<usize>()
     }
 
     /// The records from offset `from` on that fit into `room`; possibly none. Batches with a codec in `accepted` stay
@@ -148,19 +148,21 @@ impl Chunk {
         let first = self.entries.partition_point(|entry| entry.offset < from);
         let mut last =
             self.entries.len().min(first.saturating_add(usize::try_from(room.records).unwrap_or(usize::MAX)));
-        let later = self.packed.iter().enumerate().skip(self.packed.partition_point(|it| it.entries.start < first));
-        for (index, PackedBatch { entries, bytes, .. }) in later.take(2).filter(|(_, it)| accepted.contains(&it.codec))
+        let later =
+            self.compressed.iter().enumerate().skip(self.compressed.partition_point(|it| it.entries.start < first));
+        for (index, CompressedBatch { entries, bytes, .. }) in
+            later.take(2).filter(|(_, it)| accepted.contains(&it.codec))
         {
             let cost = Credit { records: entries.len() as u64, bytes: bytes.len() as u64 };
             if entries.start > first {
                 last = last.min(entries.start);
             } else if entries.end <= last && cost.bytes <= room.bytes {
-                return Run { entries: entries.clone(), cost, packed: Some(index) };
+                return Run { entries: entries.clone(), cost, compressed: Some(index) };
             }
         }
         let count = self.entries[first..last].partition_point(|entry| self.bytes(first, entry) <= room.bytes);
         let bytes = self.entries[first..first + count].last().map_or(0, |entry| self.bytes(first, entry));
-        Run { entries: first..first + count, cost: Credit { records: count as u64, bytes }, packed: None }
+        Run { entries: first..first + count, cost: Credit { records: count as u64, bytes }, compressed: None }
     }
 
     /// The size of a run from entry `first` up to and including `last`.
@@ -173,7 +175,7 @@ impl Chunk {
     }
 
     /// Moves a reader behind `entries`, and adds what was scanned for them to its tally.
-    pub(super) fn advance(&self, entries: Range<usize>, next: &mut Offset, tally: &mut Tally) {
+    pub(super) fn advance(&self, entries: Range<usize>, next: &mut Offset, tally: &mut FilterCounts) {
         let before = self.entries[..entries.start].last().map(|entry| entry.tally).unwrap_or_default();
         let (offset, after) = match self.entries[entries.clone()].last() {
             _ if entries.end == self.entries.len() => (self.next, self.tally),
@@ -188,8 +190,8 @@ impl Chunk {
     /// Appends the `cost.bytes` of a run that has records.
     pub(super) fn write(&self, run: &Run, out: &mut Vec<u8>) {
         let encoded = &self.encoded[self.start_of(run.entries.start)..self.start_of(run.entries.end)];
-        match (run.packed, self.excerpt) {
-            (Some(index), _) => out.extend_from_slice(&self.packed[index].bytes),
+        match (run.compressed, self.excerpt) {
+            (Some(index), _) => out.extend_from_slice(&self.compressed[index].bytes),
             (None, Some(excerpt)) => excerpt.put_batch(
                 out,
                 encoded,
@@ -210,8 +212,8 @@ struct Encoder<'s> {
 
 impl Encoder<'_> {
     /// Returns false if the chunk ends within the batch.
-    fn batch(&mut self, batch: &StoredBatch, memory: &Limit) -> Result<bool, UnpackError> {
-        let (records, _unpacked) = unpack(batch, memory)?;
+    fn batch(&mut self, batch: &StoredBatch, memory: &Limit) -> Result<bool, DecompressError> {
+        let (records, _decompressed) = decompress(batch, memory)?;
         let header = &batch.header;
         let first = self.chunk.entries.len();
         for record in records.iter().filter(|_| !header.is_control()) {
@@ -223,13 +225,17 @@ impl Encoder<'_> {
         let entries = first..self.chunk.entries.len();
         let is_whole = !entries.is_empty() && i32::try_from(entries.len()) == Ok(header.record_count);
         if is_whole && self.json.is_none() && header.codec() != Codec::None {
-            self.chunk.packed.push(PackedBatch { entries, codec: header.codec(), bytes: batch.bytes().to_vec() });
+            self.chunk.compressed.push(CompressedBatch {
+                entries,
+                codec: header.codec(),
+                bytes: batch.bytes().to_vec(),
+            });
         }
         Ok(true)
     }
 
     /// Returns false if the chunk ends before the record.
-    fn record(&mut self, record: &Record<'_>) -> Result<bool, UnpackError> {
+    fn record(&mut self, record: &Record<'_>) -> Result<bool, DecompressError> {
         let chunk = &mut self.chunk;
         let Selection { filter, only, .. } = self.selection;
         if only.as_ref().is_some_and(|only| only.offsets.binary_search(&record.offset).is_err()) {
@@ -248,7 +254,7 @@ impl Encoder<'_> {
                 json.write(&mut chunk.encoded, record)?;
                 chunk.encoded.push(b',');
             } else {
-                let excerpt = chunk.excerpt.get_or_insert(Excerpt { base_offset: offset, base_timestamp: timestamp });
+                let excerpt = chunk.excerpt.get_or_insert(BatchBase { base_offset: offset, base_timestamp: timestamp });
                 if !excerpt.put_record(&mut chunk.encoded, record) {
                     return Ok(false);
                 }
@@ -305,7 +311,7 @@ mod tests {
             let offsets = Offset::ZERO..end;
             let chunk = Chunk::encode(partition, Encoding::Unknown, stored, offsets, &selection, &memory).unwrap();
             let mut next = Offset::ZERO;
-            let mut tally = Tally::default();
+            let mut tally = FilterCounts::default();
             let mut sent = Vec::new();
             for (records, bytes) in rooms.into_iter().chain([(u64::MAX, u64::MAX)]) {
                 let run = chunk.select(next, Credit { records, bytes }, &[]);

@@ -179,7 +179,7 @@ impl Feed {
 
     /// # Errors
     /// 401 `unauthenticated` or 403 `forbidden` if the caller may not read all of the subscription any more.
-    pub(crate) fn check_rights(&self) -> Result<(), ApiError> {
+    pub(crate) fn check_permissions(&self) -> Result<(), ApiError> {
         let gateway = &self.reader.options.gateway;
         Ok(match &self.origin {
             Origin::Topic { name, .. } => gateway.authorize_reading([name.as_str()]),
@@ -283,7 +283,7 @@ impl Feed {
             }
             MemberEvent::Assign { epoch, add, revoke, deadline_ms } => {
                 // The rights may have changed since the logs were opened.
-                self.check_rights()?;
+                self.check_permissions()?;
                 self.make_room()?;
                 let add = add.iter().map(|(at, next)| PartitionPosition::new(at, *next)).collect();
                 let revoke = revoke.iter().map(PartitionName::from).collect();

@@ -11,8 +11,8 @@ use super::start::LogStart;
 pub(super) struct PartitionReader {
     pub(super) source: Arc<Source>,
     pub(super) next: Offset,
-    /// As [`LogPosition::tombstone_floor`].
-    pub(super) tombstone_floor: Offset,
+    /// As [`LogPosition::tombstone_horizon`].
+    pub(super) tombstone_horizon: Offset,
     /// The last stable offset at the reader's start.
     pub(super) target: Offset,
     /// Whether the leader knew the end of its log when the target was set.
@@ -27,23 +27,24 @@ pub(super) struct PartitionReader {
 impl PartitionReader {
     /// A partition that is in the queue of its reader.
     pub(super) fn new(source: Arc<Source>, start: LogStart) -> Result<Self, Error> {
-        let LogStart { log, next, tombstone_floor, rewound_from, awaited } = start;
+        let LogStart { log, next, tombstone_horizon, rewound_from, awaited } = start;
         let is_target_final = log.known_end().is_some();
         let target = log.readable()?.end;
-        Ok(Self { source, next, tombstone_floor, target, is_target_final, rewound_from, awaited, is_queued: true })
+        Ok(Self { source, next, tombstone_horizon, target, is_target_final, rewound_from, awaited, is_queued: true })
     }
 
     /// A rewound partition keeps the client's position until the gap is reported. So a client that reconnects before
     /// that gets the gap.
     pub(super) fn position(&self) -> LogPosition {
-        let current = || LogPosition { tombstone_floor: self.tombstone_floor, ..self.source.log.position(self.next) };
+        let current =
+            || LogPosition { tombstone_horizon: self.tombstone_horizon, ..self.source.log.position(self.next) };
         self.awaited.or(self.rewound_from).unwrap_or_else(current)
     }
 
     /// The start with which another reader continues here.
     pub(super) fn restart(&self) -> LogStart {
-        let Self { next, tombstone_floor, rewound_from, awaited, .. } = *self;
-        LogStart { log: self.source.log.clone(), next, tombstone_floor, rewound_from, awaited }
+        let Self { next, tombstone_horizon, rewound_from, awaited, .. } = *self;
+        LogStart { log: self.source.log.clone(), next, tombstone_horizon, rewound_from, awaited }
     }
 
     /// Whether the partition has its place in its log. It gets one when the log is known.
@@ -78,11 +79,11 @@ impl PartitionReader {
             return Ok(Some(gap(std::mem::replace(&mut self.next, kept), kept, GapReason::Retention)));
         }
 
-        let floor = log.tombstone_floor()?;
-        if floor <= self.next.max(self.tombstone_floor) {
+        let horizon = log.tombstone_horizon()?;
+        if horizon <= self.next.max(self.tombstone_horizon) {
             return Ok(None);
         }
-        self.tombstone_floor = floor;
+        self.tombstone_horizon = horizon;
         Ok(has_values.then(|| gap(self.next, self.next, GapReason::Compaction)))
     }
 }

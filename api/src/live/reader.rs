@@ -18,7 +18,7 @@ use super::part::PartitionReader;
 use super::snapshot::{Snapshot, SnapshotStep, Window};
 use super::start::LogStart;
 use crate::error::ApiError;
-use crate::filter::{Filter, Tally};
+use crate::filter::{Filter, FilterCounts};
 
 /// How often a filter that finds nothing reports its progress, at most.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
@@ -57,7 +57,7 @@ pub(super) struct Delivery {
     pub(super) next: Offset,
     pub(super) last_stable: Offset,
     /// What a filter has seen since the last frame.
-    pub(super) tally: Option<Tally>,
+    pub(super) tally: Option<FilterCounts>,
 }
 
 /// Frames that are made without a pause, and written together. They share one look at the log, as the records of one
@@ -86,7 +86,7 @@ pub(super) struct Omitted {
 }
 
 /// A partition whose progress is not reported yet.
-struct Unreported {
+struct PendingProgress {
     part: usize,
     /// The end of [`PROGRESS_INTERVAL`].
     timer: Pin<Box<Sleep>>,
@@ -108,9 +108,9 @@ pub(super) struct Reader {
     /// The first partition that may be below its target; `None` after [`Event::CaughtUp`].
     behind: Option<usize>,
     job: Job<Option<Loaded>>,
-    tally: Tally,
+    tally: FilterCounts,
     reported_at: Instant,
-    unreported: Option<Unreported>,
+    unreported: Option<PendingProgress>,
 }
 
 impl Reader {
@@ -123,7 +123,7 @@ impl Reader {
             snapshot,
             behind: Some(0),
             job: Job::Idle,
-            tally: Tally::default(),
+            tally: FilterCounts::default(),
             reported_at: Instant::now(),
             unreported: None,
         };
@@ -271,7 +271,7 @@ impl Reader {
 
     /// Reports the last progress of a filter, although no more records come.
     fn poll_progress(&mut self, context: &mut Context<'_>, credit: Credit) -> Poll<Result<Event, ApiError>> {
-        let Some(Unreported { part, timer }) = self.unreported.as_mut().filter(|_| credit.records > 0) else {
+        let Some(PendingProgress { part, timer }) = self.unreported.as_mut().filter(|_| credit.records > 0) else {
             return Poll::Pending;
         };
         ready!(timer.as_mut().poll(context));
@@ -285,8 +285,8 @@ impl Reader {
             Some(Loaded::Index(latest)) => {
                 self.snapshot = self.snapshot.take().map(|mut snapshot| {
                     let part = &mut self.parts[snapshot.part];
-                    if !snapshot.has_values(part.next) && part.source.log.has_tombstone_floor() {
-                        part.tombstone_floor = part.tombstone_floor.max(latest.indexed_end);
+                    if !snapshot.has_values(part.next) && part.source.log.has_tombstone_horizon() {
+                        part.tombstone_horizon = part.tombstone_horizon.max(latest.indexed_end);
                     }
 
                     let latest = Arc::new(latest);
@@ -424,7 +424,7 @@ impl Reader {
         if cost.records == 0 && (self.tally.scanned == 0 || self.reported_at.elapsed() < PROGRESS_INTERVAL) {
             if self.tally.scanned > 0 && self.unreported.is_none() {
                 let timer = Box::pin(sleep_until((self.reported_at + PROGRESS_INTERVAL).into()));
-                self.unreported = Some(Unreported { part: index, timer });
+                self.unreported = Some(PendingProgress { part: index, timer });
             }
             return None;
         }

@@ -18,7 +18,7 @@ use crate::error::ApiError;
 /// A place in all partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Place {
+pub(crate) enum NamedStart {
     Earliest,
     Latest,
     State,
@@ -30,7 +30,7 @@ pub(crate) enum Place {
 pub(crate) struct LiveStart {
     /// `earliest`, `latest` for only new records, or `state` for the latest record of each key and then new records.
     #[schema(value_type = Option<String>, nullable = false, pattern = "^(earliest|latest|state)$")]
-    pub(crate) at: Option<Place>,
+    pub(crate) at: Option<NamedStart>,
     /// After the frame that had this cursor, in the partitions of that subscription.
     #[schema(nullable = false)]
     pub(crate) cursor: Option<String>,
@@ -63,8 +63,8 @@ pub(crate) struct LiveOffset {
 pub(super) struct LogStart {
     pub(super) log: LogHandle,
     pub(super) next: Offset,
-    /// As [`LogPosition::tombstone_floor`].
-    pub(super) tombstone_floor: Offset,
+    /// As [`LogPosition::tombstone_horizon`].
+    pub(super) tombstone_horizon: Offset,
     /// Where the reader was, if the log has lost its end since.
     pub(super) rewound_from: Option<LogPosition>,
     /// Where the reader was, if the log is not known yet. `next` then means nothing.
@@ -73,8 +73,8 @@ pub(super) struct LogStart {
 
 impl LogStart {
     pub(super) fn at(log: LogHandle, next: Offset) -> Self {
-        let tombstone_floor = log.position(next).tombstone_floor;
-        Self { log, next, tombstone_floor, rewound_from: None, awaited: None }
+        let tombstone_horizon = log.position(next).tombstone_horizon;
+        Self { log, next, tombstone_horizon, rewound_from: None, awaited: None }
     }
 
     /// The start of a reader that was at `position`. The offset [`Offset::MAX`] stands for the end of its epoch.
@@ -87,7 +87,7 @@ impl LogStart {
         }
         let next = log.resume_at(position)?;
         let rewound_from = Some(position).filter(|was| was.next_offset > next && was.next_offset != Offset::MAX);
-        Ok(Self { rewound_from, tombstone_floor: position.tombstone_floor, ..Self::at(log, next) })
+        Ok(Self { rewound_from, tombstone_horizon: position.tombstone_horizon, ..Self::at(log, next) })
     }
 
     /// Opens a partition. With `may_await`, one without a leader is opened too, if its position needs no look at its
@@ -96,15 +96,15 @@ impl LogStart {
         gateway: &Gateway,
         topic: &Topic,
         partition: PartitionIndex,
-        from: Begin,
+        from: StartPoint,
         may_await: bool,
     ) -> Result<Self, Error> {
         let offset = match from {
-            Begin::Cursor(position) => Some(position.next_offset),
-            Begin::Start(StartPosition::Earliest) => Some(Offset::ZERO),
-            Begin::Start(StartPosition::Latest) => Some(Offset::MAX),
-            Begin::Start(StartPosition::Offset(offset)) => Offset::new(offset),
-            Begin::Start(StartPosition::Timestamp(_) | StartPosition::Tail(_)) => None,
+            StartPoint::Cursor(position) => Some(position.next_offset),
+            StartPoint::Start(StartPosition::Earliest) => Some(Offset::ZERO),
+            StartPoint::Start(StartPosition::Latest) => Some(Offset::MAX),
+            StartPoint::Start(StartPosition::Offset(offset)) => Offset::new(offset),
+            StartPoint::Start(StartPosition::Timestamp(_) | StartPosition::Tail(_)) => None,
         };
         let log = match offset.filter(|_| may_await) {
             Some(_) => gateway.open_or_await_log(topic, partition).await?,
@@ -112,16 +112,16 @@ impl LogStart {
         };
 
         match (from, offset.filter(|_| !log.is_known())) {
-            (Begin::Cursor(position), _) => Self::resumed(log, position),
-            (Begin::Start(_), Some(offset)) => Self::resumed(log.clone(), log.position(offset)),
-            (Begin::Start(start), None) => Ok(Self::at(log.clone(), log.resolve(start).await?)),
+            (StartPoint::Cursor(position), _) => Self::resumed(log, position),
+            (StartPoint::Start(_), Some(offset)) => Self::resumed(log.clone(), log.position(offset)),
+            (StartPoint::Start(start), None) => Ok(Self::at(log.clone(), log.resolve(start).await?)),
         }
     }
 }
 
 /// Where a subscription begins in one partition.
 #[derive(Clone, Copy)]
-enum Begin {
+enum StartPoint {
     Cursor(LogPosition),
     Start(StartPosition),
 }
@@ -154,7 +154,8 @@ pub(crate) fn read_cursor(gateway: &Gateway, text: &str, topic: &Topic) -> Resul
 impl LiveStart {
     /// The position that applies to all partitions, if one is given. Fails if more than one field is given.
     fn plain_position(&self) -> Result<Option<StartPosition>, ApiError> {
-        let at = self.at.map(|at| if at == Place::Latest { StartPosition::Latest } else { StartPosition::Earliest });
+        let at =
+            self.at.map(|at| if at == NamedStart::Latest { StartPosition::Latest } else { StartPosition::Earliest });
         let plain = [
             at,
             self.offset.map(StartPosition::Offset),
@@ -216,7 +217,7 @@ impl LiveStart {
         let otherwise = if cursor.is_some() { StartPosition::Offset(0) } else { StartPosition::Latest };
         let position = plain.unwrap_or(otherwise);
         let is_resumed = cursor.is_some_and(|cursor| cursor.is_in_state);
-        let snapshot = (is_resumed || self.at == Some(Place::State)).then(|| Snapshot::new(is_resumed));
+        let snapshot = (is_resumed || self.at == Some(NamedStart::State)).then(|| Snapshot::new(is_resumed));
 
         let partitions = chosen.unwrap_or_else(|| (0..topic.partition_count()).collect());
         let has_leader = |partition: &u32| {
@@ -226,8 +227,8 @@ impl LiveStart {
         let may_await = snapshot.is_none() && partitions.iter().any(has_leader);
         let mut logs = Vec::new();
         for partition in partitions {
-            let start = Begin::Start(*offsets.get(&partition).unwrap_or(&position));
-            let from = resumed.get(&partition).copied().map_or(start, Begin::Cursor);
+            let start = StartPoint::Start(*offsets.get(&partition).unwrap_or(&position));
+            let from = resumed.get(&partition).copied().map_or(start, StartPoint::Cursor);
             let opened = LogStart::open(gateway, &topic, PartitionIndex::new(partition), from, may_await).await;
             logs.push(opened.map_err(|error| ApiError::from(error).with("partition", partition))?);
         }

@@ -14,10 +14,10 @@ use http_body::{Body as HttpBody, Frame, SizeHint};
 
 /// What is known of the reading of a request's body; `None` if the request has no body.
 #[derive(Debug, Default)]
-pub(super) struct BodyWatcher(Option<Arc<Reading>>);
+pub(super) struct BodyWatcher(Option<Arc<ReadProgress>>);
 
 #[derive(Debug, Default)]
-struct Reading {
+struct ReadProgress {
     has_ended: AtomicBool,
     waited_us: AtomicU64,
 }
@@ -39,20 +39,20 @@ pub(super) fn watch(request: Request) -> (Request, BodyWatcher) {
     if request.body().is_end_stream() {
         return (request, BodyWatcher::default());
     }
-    let reading = Arc::new(Reading::default());
+    let reading = Arc::new(ReadProgress::default());
     // An unread body does no harm in HTTP/2, where only its stream ends.
     reading.has_ended.store(request.version() == Version::HTTP_2, Ordering::Relaxed);
     let watcher = BodyWatcher(Some(Arc::clone(&reading)));
-    (request.map(|body| Body::new(Watched { body, reading, waits_since: None })), watcher)
+    (request.map(|body| Body::new(WatchedBody { body, reading, waits_since: None })), watcher)
 }
 
-struct Watched {
+struct WatchedBody {
     body: Body,
-    reading: Arc<Reading>,
+    reading: Arc<ReadProgress>,
     waits_since: Option<Instant>,
 }
 
-impl Watched {
+impl WatchedBody {
     fn end_wait(&mut self) {
         if let Some(since) = self.waits_since.take() {
             let waited_us = u64::try_from(since.elapsed().as_micros()).unwrap_or(u64::MAX);
@@ -61,7 +61,7 @@ impl Watched {
     }
 }
 
-impl HttpBody for Watched {
+impl HttpBody for WatchedBody {
     type Data = Bytes;
     type Error = axum::Error;
 
@@ -90,7 +90,7 @@ impl HttpBody for Watched {
     }
 }
 
-impl Drop for Watched {
+impl Drop for WatchedBody {
     fn drop(&mut self) {
         // The handler of a body that arrives too slowly stops during a wait.
         self.end_wait();

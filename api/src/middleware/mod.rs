@@ -11,10 +11,10 @@ mod body_watcher;
 mod compress;
 mod cors;
 mod host_check;
+mod node_lease;
 mod request_id;
 mod request_metrics;
 mod routing;
-mod standing;
 mod webhook;
 
 use std::convert::Infallible;
@@ -30,7 +30,7 @@ use axum::http::{HeaderName, HeaderValue, Method, StatusCode, Uri, Version};
 use axum::response::{IntoResponse, Response};
 use http_body_util::BodyExt;
 use tidegate_cluster::Gateway;
-use tidegate_cluster::fetch_wait::measured;
+use tidegate_cluster::subscription::fetch_wait::measured;
 use tidegate_listener::client::Client;
 use tidegate_model::tasks;
 use tidegate_types::ErrorCode;
@@ -118,12 +118,12 @@ impl MiddlewareLayer {
                 .map_err(|error| Box::new(error.into_response())),
         };
         let is_audited = access.as_ref().is_some_and(RequestAccess::is_audited);
-        let in_doubt =
-            config.state.started().filter(|gateway| !gateway.is_confirmed_at(context.started) && routing.is_ok());
-        let doubted = in_doubt.filter(|gateway| standing::needs_confirmation(&request, gateway)).cloned();
+        let without_lease =
+            config.state.started().filter(|gateway| !gateway.has_lease_at(context.started) && routing.is_ok());
+        let awaits_lease = without_lease.filter(|gateway| node_lease::needs_lease(&request, gateway)).cloned();
         let finished = async move {
-            let routing = match doubted {
-                Some(gateway) => Box::pin(standing::confirm(gateway)).await.and(routing),
+            let routing = match awaits_lease {
+                Some(gateway) => Box::pin(node_lease::check(gateway)).await.and(routing),
                 None => routing,
             };
             let mut response = match routing {
@@ -316,7 +316,7 @@ impl MiddlewareConfig {
         if head_bytes + uri_bytes > self.head_bytes_max {
             let limit = self.head_bytes_max;
             let detail = format!("the head of a request has at most {limit} bytes");
-            return Err(ApiError::new(ErrorCode::HeadTooLarge, detail).with("limit", limit).closing());
+            return Err(ApiError::new(ErrorCode::HeadersTooLarge, detail).with("limit", limit).closing());
         }
         Ok(())
     }

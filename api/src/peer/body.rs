@@ -21,12 +21,12 @@ enum Part {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct AnswerBody {
+pub(super) struct PeerResponseBody {
     parts: VecDeque<Part>,
     bytes_left: u64,
 }
 
-impl AnswerBody {
+impl PeerResponseBody {
     /// `queue` belongs to the connection, if that can send files. Otherwise they are read.
     ///
     /// # Errors
@@ -58,13 +58,13 @@ impl AnswerBody {
     }
 }
 
-impl From<Bytes> for AnswerBody {
+impl From<Bytes> for PeerResponseBody {
     fn from(bytes: Bytes) -> Self {
         Self { bytes_left: bytes.len() as u64, parts: [Part::Bytes(bytes)].into() }
     }
 }
 
-impl Body for AnswerBody {
+impl Body for PeerResponseBody {
     type Data = Bytes;
     type Error = Infallible;
 

@@ -23,7 +23,7 @@ use tidegate_listener::tls::Tls;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
-use super::body::AnswerBody;
+use super::body::PeerResponseBody;
 use super::handshake::{
     self, FRAME_BYTES, HANDSHAKE_TIMEOUT, IDLE_MAX, MESSAGE_BYTES_MAX, Nonces, PROOF_HEADER, PeerSecret, Side,
     VERSIONS, WINDOW_BYTES,
@@ -40,7 +40,7 @@ const MESSAGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The body of the response to a caller without TLS. A node shows its `detail`.
 const USE_TLS: &str = "{\"detail\":\"this peer listener needs TLS: set tls.peer.certificate.file, tls.peer.key.file and tls.peer.ca.file\"}\n";
 
-type Answer = Response<AnswerBody>;
+type Answer = Response<PeerResponseBody>;
 
 /// Answers other nodes until `shutdown` completes. Calls in progress are cut off then.
 pub fn serve(
@@ -195,7 +195,7 @@ impl Connection {
                 metrics::counter!("tidegate_replication_sent_bytes_total", "path" => "copy").increment(part.bytes());
             }
         }
-        match AnswerBody::new(response, self.files.as_ref().filter(|_| is_own)).await {
+        match PeerResponseBody::new(response, self.files.as_ref().filter(|_| is_own)).await {
             Ok(body) => Response::new(body),
             Err(error) => refuse(StatusCode::INTERNAL_SERVER_ERROR, &format!("stored batches cannot be read: {error}")),
         }

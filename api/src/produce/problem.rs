@@ -118,7 +118,7 @@ pub(crate) fn produce_problem(error: ProduceError, form: Form) -> ApiError {
             ApiError::from(error).with_some("index", has_indexes.then_some(index))
         }
         ProduceError::Batch { batch, error } => ApiError::from(Error::Batch(error)).with("batch", batch),
-        ProduceError::UnpackedTooLarge { limit } | ProduceError::RecordsTooLarge { limit } => {
+        ProduceError::DecompressedTooLarge { limit } | ProduceError::RecordsTooLarge { limit } => {
             ApiError::new(ErrorCode::BodyTooLarge, detail).with("limit", limit)
         }
         ProduceError::CopiesOutOfPlace(_) => ApiError::invalid("?expected_offset", "out-of-place", detail),

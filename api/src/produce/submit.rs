@@ -107,7 +107,7 @@ pub(crate) fn submit_json(
 #[inline]
 pub(super) fn push_record(produce: &mut Produce<'_>, record: &JsonRecord<'_>) -> Result<(), InputError> {
     match record.as_new(&record.headers()) {
-        Ok(new) => produce.push_timed(&new, record.timing)?,
+        Ok(new) => produce.push_scheduled(&new, record.timing)?,
         Err(error) => produce.reject(error),
     }
     Ok(())

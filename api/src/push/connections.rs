@@ -28,23 +28,23 @@ pub(super) struct Connection {
 pub(super) struct Connections {
     of_owner: Limit,
     /// The queue's own share, so that an endpoint that hangs leaves connections for the other queues of its owner.
-    share: Limit,
+    sub_limit: Limit,
     /// With the time since which each is idle, the oldest first.
     idle: Vec<(Connection, Instant)>,
 }
 
 impl Connections {
     pub(super) fn new(of_owner: &Limit) -> Self {
-        Self { of_owner: of_owner.clone(), share: of_owner.share(), idle: Vec::new() }
+        Self { of_owner: of_owner.clone(), sub_limit: of_owner.sub_limit(), idle: Vec::new() }
     }
 
     /// The number of requests that can get a connection now.
     pub(super) fn available(&self) -> u32 {
-        u32::try_from(self.idle.len() + self.share.free()).unwrap_or(u32::MAX)
+        u32::try_from(self.idle.len() + self.sub_limit.free()).unwrap_or(u32::MAX)
     }
 
     pub(super) fn take(&mut self) -> Option<Connection> {
-        let new = || Some(Connection { client: None, _permit: vec![self.share.admit(1).ok()?].into() });
+        let new = || Some(Connection { client: None, _permit: vec![self.sub_limit.admit(1).ok()?].into() });
         self.idle.pop().map(|(connection, _)| connection).or_else(new)
     }
 
@@ -75,7 +75,8 @@ impl Connections {
     }
 
     fn is_contended(&self) -> bool {
-        self.share.used() > self.share.size().max(1) || (self.of_owner.has_waiters() && self.of_owner.free() == 0)
+        self.sub_limit.used() > self.sub_limit.size().max(1)
+            || (self.of_owner.has_waiters() && self.of_owner.free() == 0)
     }
 }
 

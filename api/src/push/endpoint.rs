@@ -36,7 +36,7 @@ const RETRY: HeaderName = HeaderName::from_static("tidegate-retry");
 
 /// Decides which addresses the host of one URL may have.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Guard {
+pub(super) struct AddressGuard {
     url: Url,
     allowed: Allowed,
     /// The hosts of the cluster that listen on the URL's port.
@@ -44,7 +44,7 @@ pub(super) struct Guard {
     lookups: Limit,
 }
 
-impl Guard {
+impl AddressGuard {
     /// The guard with the present configs and nodes of the cluster. Its lookups count for `caller`.
     ///
     /// # Errors
@@ -107,7 +107,7 @@ impl Guard {
 }
 
 /// The client asks for each new connection to a name.
-impl Resolve for Guard {
+impl Resolve for AddressGuard {
     fn resolve(&self, _: Name) -> Resolving {
         let guard = self.clone();
         Box::pin(async move { Ok(Box::new(guard.addresses().await?.into_iter()) as Addrs) })
@@ -126,7 +126,7 @@ pub fn origin_of(url: &str) -> String {
 /// An endpoint under one guard. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(super) struct Endpoint {
-    pub(super) guard: Arc<Guard>,
+    pub(super) guard: Arc<AddressGuard>,
     tls: Arc<ClientConfig>,
     timeout: Duration,
 }
@@ -135,14 +135,14 @@ pub(super) struct Endpoint {
 #[derive(Debug)]
 pub(super) struct HttpClient {
     /// The guard that has checked the socket's address.
-    guard: Arc<Guard>,
+    guard: Arc<AddressGuard>,
     http: reqwest::Client,
 }
 
 impl Endpoint {
     /// # Errors
     /// A sentence about why the endpoint can get no request.
-    pub(super) async fn new(guard: Guard, push: &Push) -> Result<Self, String> {
+    pub(super) async fn new(guard: AddressGuard, push: &Push) -> Result<Self, String> {
         // The client does not resolve an address, so the guard would not see it.
         if host_of(&guard.url).parse::<IpAddr>().is_ok() {
             guard.addresses().await.map_err(|denied| denied.to_string())?;

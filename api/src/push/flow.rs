@@ -16,11 +16,11 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use tidegate_model::queues::Verdict;
+use tidegate_model::queues::AckType;
 use tokio::time::Instant;
 
 /// The answers in a row that open the breaker.
-const TROUBLES_MAX: usize = 5;
+const BREAKER_THRESHOLD: usize = 5;
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3_600);
@@ -66,36 +66,36 @@ impl Answer {
 }
 
 #[derive(Debug)]
-pub(super) struct Flow {
+pub(super) struct FlowControl {
     concurrency: u32,
     pub(super) window: u32,
     under_way: u32,
     /// No request begins before this.
     pub(super) not_before: Instant,
     /// The first records of the last requests in a row that the endpoint has not taken.
-    troubles: Vec<String>,
+    failed_ids: Vec<String>,
     /// The time between two probes, while the breaker is open.
     probe_pause: Option<Duration>,
     successes: u64,
-    waiting: HashMap<String, Waited>,
+    waiting: HashMap<String, RetryState>,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Waited {
+struct RetryState {
     /// Those of the endpoint at that time.
     successes: u64,
     since: Instant,
     pause: Duration,
 }
 
-impl Flow {
+impl FlowControl {
     pub(super) fn new(concurrency: u32, now: Instant) -> Self {
         Self {
             concurrency,
             window: 1,
             under_way: 0,
             not_before: now,
-            troubles: Vec::new(),
+            failed_ids: Vec::new(),
             probe_pause: None,
             successes: 0,
             waiting: HashMap::new(),
@@ -132,15 +132,15 @@ impl Flow {
     }
 
     /// Ends a request with the records that have these ids. Returns a verdict for each.
-    pub(super) fn end(&mut self, ids: &[&str], answer: Answer, now: Instant) -> Vec<Verdict> {
+    pub(super) fn end(&mut self, ids: &[&str], answer: Answer, now: Instant) -> Vec<AckType> {
         self.under_way -= 1;
-        let verdict = match answer {
-            Answer::Delivered => Verdict::Ack,
-            Answer::Failed { retry_after } => Verdict::Nack { delay_ms: retry_after.map(|time| millis(time).into()) },
-            Answer::Refused => Verdict::Reject,
+        let ack_type = match answer {
+            Answer::Delivered => AckType::Ack,
+            Answer::Failed { retry_after } => AckType::Nack { delay_ms: retry_after.map(|time| millis(time).into()) },
+            Answer::Refused => AckType::Reject,
             Answer::Gone => {
                 self.not_before = now + PAUSE_MIN;
-                return vec![Verdict::Release; ids.len()];
+                return vec![AckType::Release; ids.len()];
             }
             Answer::Throttled { .. } | Answer::Broken | Answer::Unreachable => return self.slow_down(ids, answer, now),
         };
@@ -150,25 +150,25 @@ impl Flow {
             self.window = self.concurrency.min(self.window + 1);
             ids.iter().for_each(|id| _ = self.waiting.remove(*id));
         }
-        self.troubles.clear();
+        self.failed_ids.clear();
         if self.probe_pause.take().is_some() {
             self.not_before = now;
         }
-        vec![verdict; ids.len()]
+        vec![ack_type; ids.len()]
     }
 
-    fn slow_down(&mut self, ids: &[&str], answer: Answer, now: Instant) -> Vec<Verdict> {
+    fn slow_down(&mut self, ids: &[&str], answer: Answer, now: Instant) -> Vec<AckType> {
         self.window = (self.window / 2).max(1);
         let first = ids.first().copied().unwrap_or_default();
-        if self.troubles.len() < TROUBLES_MAX
-            && (answer != Answer::Broken || !self.troubles.iter().any(|id| id == first))
+        if self.failed_ids.len() < BREAKER_THRESHOLD
+            && (answer != Answer::Broken || !self.failed_ids.iter().any(|id| id == first))
         {
-            self.troubles.push(first.to_owned());
+            self.failed_ids.push(first.to_owned());
         }
 
         // The requests that were under way when the pause began do not lengthen it.
         let asked = if let Answer::Throttled { retry_after } = answer { Some(retry_after) } else { None };
-        if self.troubles.len() == TROUBLES_MAX && asked.flatten().is_none() && now >= self.not_before {
+        if self.failed_ids.len() == BREAKER_THRESHOLD && asked.flatten().is_none() && now >= self.not_before {
             self.window = 1;
             self.probe_pause = Some(self.probe_pause.map_or(PAUSE_MIN, doubled));
             self.not_before = now + self.probe_pause.unwrap_or_default();
@@ -181,18 +181,18 @@ impl Flow {
         ids.iter().map(|id| self.wait(id, answer, now)).collect()
     }
 
-    fn wait(&mut self, id: &str, answer: Answer, now: Instant) -> Verdict {
+    fn wait(&mut self, id: &str, answer: Answer, now: Instant) -> AckType {
         let before = self.waiting.get(id).copied();
         let pause = before.map_or(PAUSE_MIN, |before| doubled(before.pause));
-        self.waiting.insert(id.to_owned(), Waited { successes: self.successes, since: now, pause });
+        self.waiting.insert(id.to_owned(), RetryState { successes: self.successes, since: now, pause });
 
         if answer != Answer::Unreachable && before.is_some_and(|before| before.successes < self.successes) {
-            return Verdict::Nack { delay_ms: None };
+            return AckType::Nack { delay_ms: None };
         }
         // It returns after the endpoint's pause, so that the next request has another record. A long pause would also
         // keep it from the queue's next endpoint.
         let own = if self.not_before > now { PAUSE_MAX.min(self.not_before - now) + PAUSE_MIN } else { pause };
-        Verdict::Postpone { delay_ms: millis(own) }
+        AckType::Postpone { delay_ms: millis(own) }
     }
 }
 
@@ -208,7 +208,7 @@ fn millis(time: Duration) -> u32 {
 mod tests {
     use super::*;
 
-    fn send(flow: &mut Flow, id: &str, answer: Answer) -> Verdict {
+    fn send(flow: &mut FlowControl, id: &str, answer: Answer) -> AckType {
         let now = flow.not_before;
         assert!(flow.room(now) > 0);
         flow.begin();
@@ -237,18 +237,18 @@ mod tests {
         for answer in [Answer::Unreachable, Answer::Broken, Answer::Throttled { retry_after: None }] {
             for records in [1, 3, 1_000] {
                 let start = Instant::now();
-                let mut flow = Flow::new(16, start);
-                (0..20).for_each(|_| assert_eq!(send(&mut flow, "good", Answer::Delivered), Verdict::Ack));
+                let mut flow = FlowControl::new(16, start);
+                (0..20).for_each(|_| assert_eq!(send(&mut flow, "good", Answer::Delivered), AckType::Ack));
                 assert_eq!(flow.window, 16);
 
                 for attempt in 0..70 {
-                    let verdict = send(&mut flow, &(attempt % records).to_string(), answer);
+                    let ack_type = send(&mut flow, &(attempt % records).to_string(), answer);
                     assert!(
-                        matches!(verdict, Verdict::Postpone { delay_ms: 1_000..=61_000 }),
-                        "{answer:?}: {verdict:?}"
+                        matches!(ack_type, AckType::Postpone { delay_ms: 1_000..=61_000 }),
+                        "{answer:?}: {ack_type:?}"
                     );
                 }
-                let is_open = answer != Answer::Broken || records >= TROUBLES_MAX;
+                let is_open = answer != Answer::Broken || records >= BREAKER_THRESHOLD;
                 assert_eq!((flow.is_breaker_open(), flow.window), (is_open, 1), "{answer:?}");
                 assert_eq!(flow.not_before - start > Duration::from_secs(3_600), is_open);
 
@@ -261,8 +261,8 @@ mod tests {
     #[test]
     fn a_record_does_not_wait_for_a_long_pause() {
         let throttled = Answer::Throttled { retry_after: Some(RETRY_AFTER_MAX) };
-        let verdict = send(&mut Flow::new(16, Instant::now()), "any", throttled);
-        assert_eq!(verdict, Verdict::Postpone { delay_ms: 61_000 });
+        let ack_type = send(&mut FlowControl::new(16, Instant::now()), "any", throttled);
+        assert_eq!(ack_type, AckType::Postpone { delay_ms: 61_000 });
     }
 
     #[test]
@@ -270,31 +270,31 @@ mod tests {
         for (answer, fails) in
             [(Answer::Broken, true), (Answer::Throttled { retry_after: None }, true), (Answer::Unreachable, false)]
         {
-            let mut flow = Flow::new(16, Instant::now());
-            assert!(matches!(send(&mut flow, "bad", answer), Verdict::Postpone { .. }));
+            let mut flow = FlowControl::new(16, Instant::now());
+            assert!(matches!(send(&mut flow, "bad", answer), AckType::Postpone { .. }));
             send(&mut flow, "good", Answer::Delivered);
-            assert_eq!(send(&mut flow, "bad", answer) == Verdict::Nack { delay_ms: None }, fails, "{answer:?}");
+            assert_eq!(send(&mut flow, "bad", answer) == AckType::Nack { delay_ms: None }, fails, "{answer:?}");
         }
     }
 
     #[test]
     fn a_record_does_not_fail_with_its_batch() {
-        let mut flow = Flow::new(16, Instant::now());
+        let mut flow = FlowControl::new(16, Instant::now());
         send(&mut flow, "bad", Answer::Broken);
         send(&mut flow, "good", Answer::Delivered);
         flow.begin();
-        let verdicts = flow.end(&["bad", "new"], Answer::Broken, flow.not_before);
-        assert!(matches!(verdicts[..], [Verdict::Nack { .. }, Verdict::Postpone { .. }]), "{verdicts:?}");
+        let ack_types = flow.end(&["bad", "new"], Answer::Broken, flow.not_before);
+        assert!(matches!(ack_types[..], [AckType::Nack { .. }, AckType::Postpone { .. }]), "{ack_types:?}");
     }
 
     #[test]
     fn bad_records_do_not_slow_good_ones() {
         let start = Instant::now();
-        let mut flow = Flow::new(4, start);
+        let mut flow = FlowControl::new(4, start);
         (0..4).for_each(|_| _ = send(&mut flow, "good", Answer::Delivered));
         for id in 0..20 {
-            let verdict = send(&mut flow, &id.to_string(), Answer::Failed { retry_after: Some(PAUSE_MAX) });
-            assert_eq!(verdict, Verdict::Nack { delay_ms: Some(60_000) });
+            let ack_type = send(&mut flow, &id.to_string(), Answer::Failed { retry_after: Some(PAUSE_MAX) });
+            assert_eq!(ack_type, AckType::Nack { delay_ms: Some(60_000) });
         }
         assert_eq!(flow.room(start), 4);
 

@@ -26,7 +26,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::address::Denied;
 pub use self::endpoint::origin_of;
-use self::endpoint::{Endpoint, Guard};
+use self::endpoint::{AddressGuard, Endpoint};
 use self::message::Message;
 pub use self::message::secret_text;
 use self::pusher::Pusher;
@@ -60,7 +60,7 @@ pub fn run_pushes(state: ApiState, node: Gateway, stop: CancellationToken) -> Bo
 /// # Errors
 /// 422 `validation-failed`.
 pub async fn check_url(state: &ApiState, url: &str) -> Result<(), ApiError> {
-    let guard = Guard::new(state, state.gateway()?, url).map_err(|detail| refused("invalid-url", &detail))?;
+    let guard = AddressGuard::new(state, state.gateway()?, url).map_err(|detail| refused("invalid-url", &detail))?;
     match timeout(LOOKUP_WAIT, guard.addresses()).await {
         Ok(Err(error)) if error.is::<Denied>() => Err(refused("address-denied", &error.to_string())),
         _ => Ok(()),
@@ -78,7 +78,7 @@ pub async fn send_test(state: &ApiState, queue: &QueueDefinition) -> Result<Push
     let _connection = caller.limit(LimitKind::PushConnections).admit(1)?;
 
     let node = state.node()?;
-    let endpoint = async { Endpoint::new(Guard::new(state, caller, &push.url)?, push).await }.await;
+    let endpoint = async { Endpoint::new(AddressGuard::new(state, caller, &push.url)?, push).await }.await;
     let endpoint = endpoint.map_err(|detail| refused("address-denied", &detail))?;
 
     let (_, attempt) = endpoint.send(&mut None, node, Message::test(queue, node.now()), &queue.signing_keys).await;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, OptionFuture};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
-use tidegate_cluster::{Error, Gateway, Job, Limit, LimitKind, ReceiveRequest, Received, Settle, StallReport};
+use tidegate_cluster::{Error, Gateway, Job, Limit, LimitKind, ReceiveRequest, Received, RecordAck, StallReport};
 use tidegate_cluster::{PushAttempt, PushStatus, StallCause};
 use tidegate_model::queues::{Push, QueueDefinition};
 use tidegate_model::security::Direction;
@@ -17,8 +17,8 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::connections::{Connection, Connections};
-use super::endpoint::{Endpoint, Guard};
-use super::flow::{Answer, Flow};
+use super::endpoint::{AddressGuard, Endpoint};
+use super::flow::{Answer, FlowControl};
 use super::message::Message;
 use crate::records::write_json::{ValueFormat, ValueShape};
 use crate::state::ApiState;
@@ -45,7 +45,7 @@ pub(super) struct Pusher {
     push: Push,
     /// `None` while the URL is denied.
     endpoint: Option<Endpoint>,
-    flow: Flow,
+    flow: FlowControl,
     connections: Connections,
     connection_wait: Option<ConnectionWait>,
     quota: QuotaWait,
@@ -80,14 +80,14 @@ impl Pusher {
         Self {
             state,
             connections: Connections::new(runner.limit(LimitKind::PushConnections)),
-            memory: runner.limit(LimitKind::Pushes).share(),
+            memory: runner.limit(LimitKind::Pushes).sub_limit(),
             runner,
             node,
             queue,
             endpoint: None,
             connection_wait: None,
             quota: QuotaWait::default(),
-            flow: Flow::new(push.concurrency, Instant::now()),
+            flow: FlowControl::new(push.concurrency, Instant::now()),
             push,
             requests: JoinSet::new(),
             settling: FuturesUnordered::new(),
@@ -224,13 +224,13 @@ impl Pusher {
         self.connections.put_back(connection, Instant::now());
         metrics::counter!("tidegate_queue_pushes_total", "outcome" => answer.outcome()).increment(1);
         let ids = Vec::from_iter(jobs.iter().map(|job| job.record.id.as_str()));
-        let verdicts = self.flow.end(&ids, answer, Instant::now());
+        let ack_types = self.flow.end(&ids, answer, Instant::now());
         self.is_gone |= answer == Answer::Gone;
 
         let error = (answer != Answer::Delivered).then(|| describe(&attempt));
-        let verdicts = Vec::from_iter(jobs.iter().zip(verdicts).map(|(job, verdict)| Settle {
+        let acks = Vec::from_iter(jobs.iter().zip(ack_types).map(|(job, ack_type)| RecordAck {
             receipt: job.delivery.receipt,
-            verdict,
+            ack_type,
             error: error.clone(),
         }));
         self.attempts.push_front(attempt);
@@ -239,14 +239,14 @@ impl Pusher {
         // Without its verdict a record is sent again, under the same id.
         let node = self.node.clone();
         let queue = Arc::clone(&self.queue);
-        self.settling.push(async move { _ = node.settle_held(&queue, verdicts).await }.boxed());
+        self.settling.push(async move { _ = node.settle_held(&queue, acks).await }.boxed());
     }
 
     /// Follows the cluster's configs, and tells the coordinator how the pushes fare.
     async fn tick(&mut self) {
         self.connections.expire(Instant::now());
 
-        let guard = Guard::new(&self.state, &self.runner, &self.push.url);
+        let guard = AddressGuard::new(&self.state, &self.runner, &self.push.url);
         if self.endpoint.as_ref().is_none_or(|endpoint| guard.as_ref() != Ok(&*endpoint.guard)) {
             let endpoint = async { Endpoint::new(guard?, &self.push).await }.await;
             self.error = None;

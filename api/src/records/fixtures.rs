@@ -28,15 +28,15 @@ pub(crate) fn ones(base: u64, count: usize) -> Vec<u8> {
 }
 
 /// A batch at offset 0, compressed with zstd.
-pub(crate) fn packed(records: &[TestRecord<'_>]) -> Vec<u8> {
+pub(crate) fn compressed(records: &[TestRecord<'_>]) -> Vec<u8> {
     let plain = batch(0, records);
-    let mut packed = plain[..BATCH_HEADER_BYTES].to_vec();
-    packed.extend_from_slice(&zstd::bulk::compress(&plain[BATCH_HEADER_BYTES..], 1).unwrap());
-    packed[22] |= 4; // The codec, in the attributes.
-    let length = i32::try_from(packed.len() - 12).unwrap();
-    packed[8..12].copy_from_slice(&length.to_be_bytes());
-    repair_crc(&mut packed);
-    packed
+    let mut compressed = plain[..BATCH_HEADER_BYTES].to_vec();
+    compressed.extend_from_slice(&zstd::bulk::compress(&plain[BATCH_HEADER_BYTES..], 1).unwrap());
+    compressed[22] |= 4; // The codec, in the attributes.
+    let length = i32::try_from(compressed.len() - 12).unwrap();
+    compressed[8..12].copy_from_slice(&length.to_be_bytes());
+    repair_crc(&mut compressed);
+    compressed
 }
 
 /// Makes a changed batch valid again, with the checksum that `verify` computes.

@@ -2,6 +2,7 @@
 //! from the body.
 
 pub(crate) mod cloud_events;
+pub(crate) mod decompress;
 pub(crate) mod event_fields;
 pub(crate) mod event_headers;
 #[cfg(test)]
@@ -15,7 +16,6 @@ pub(crate) mod read_kafka_rest;
 pub(crate) mod read_raw;
 pub(crate) mod read_values;
 pub(crate) mod schemas;
-pub(crate) mod unpack;
 pub mod write_jobs;
 pub mod write_json;
 pub(crate) mod write_page;

@@ -22,7 +22,7 @@ pub(crate) struct JsonValues<'a> {
     fields: &'a EventFields,
     scanner: Scanner<'a>,
     /// Whether the elements of an array at the top are records.
-    unpacks_arrays: bool,
+    splits_arrays: bool,
     /// Within such an array; true before its first element.
     array: Option<bool>,
     /// The end of the last value.
@@ -33,8 +33,8 @@ pub(crate) struct JsonValues<'a> {
 pub(crate) type ReadEvent<'a> = (usize, Result<Event<'a>, RecordError>);
 
 impl<'a> Values<'a> {
-    pub(crate) fn of_json(text: &'a str, fields: &'a EventFields, unpacks_arrays: bool, depth_max: usize) -> Self {
-        Self::Json(JsonValues { fields, scanner: Scanner::new(text, depth_max), unpacks_arrays, array: None, end: 0 })
+    pub(crate) fn of_json(text: &'a str, fields: &'a EventFields, splits_arrays: bool, depth_max: usize) -> Self {
+        Self::Json(JsonValues { fields, scanner: Scanner::new(text, depth_max), splits_arrays, array: None, end: 0 })
     }
 
     pub(crate) fn of_text(body: &'a [u8]) -> Self {
@@ -83,7 +83,7 @@ impl<'a> JsonValues<'a> {
         while self.scanner.skip(RECORD_SEPARATOR) {}
         match self.scanner.peek() {
             None => Ok(false),
-            Some(b'[') if self.unpacks_arrays => {
+            Some(b'[') if self.splits_arrays => {
                 self.array = Some(true);
                 self.scanner.open_array().map(|()| false)
             }
@@ -101,9 +101,9 @@ impl<'a> JsonValues<'a> {
 mod tests {
     use super::*;
 
-    fn values(text: &str, unpacks_arrays: bool) -> Result<Vec<(usize, String)>, ReadError> {
+    fn values(text: &str, splits_arrays: bool) -> Result<Vec<(usize, String)>, ReadError> {
         let fields = EventFields::default();
-        let mut values = Values::of_json(text, &fields, unpacks_arrays, 9);
+        let mut values = Values::of_json(text, &fields, splits_arrays, 9);
         let mut all = Vec::new();
         while let Some((start, event)) = values.next()? {
             all.push((start, String::from_utf8(event.unwrap().value.to_vec()).unwrap()));
@@ -114,8 +114,8 @@ mod tests {
     /// Values may follow each other in every way that is clear. Only the elements of arrays at the top are records.
     #[test]
     fn values_follow_each_other() {
-        let found = |text, unpacks_arrays| {
-            values(text, unpacks_arrays).unwrap().into_iter().map(|(_, value)| value).collect::<Vec<_>>()
+        let found = |text, splits_arrays| {
+            values(text, splits_arrays).unwrap().into_iter().map(|(_, value)| value).collect::<Vec<_>>()
         };
         for (text, expected) in [
             ("", &[][..]),

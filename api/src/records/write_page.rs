@@ -10,10 +10,10 @@ use tidegate_cluster::{Error, Fetched, Limit, Permit, Work};
 use tidegate_types::batch::Records;
 use tidegate_types::{Encoding, Offset, PartitionIndex, StoredBatch, StoredBatches, TopicName};
 
-use super::unpack::{UnpackError, unpack_verified};
+use super::decompress::{DecompressError, decompress_verified};
 use super::write_json::{RecordWriter, ValueFormat};
 use crate::error::ApiError;
-use crate::filter::{Filter, SCAN_TIME, Tally};
+use crate::filter::{Filter, FilterCounts, SCAN_TIME};
 
 /// The size of a page, its records, and the shape of their values.
 #[derive(Debug, Clone)]
@@ -37,7 +37,7 @@ impl PageLimits {
 
     /// The work of writing the page, if reading its batches is `reading`.
     pub(crate) fn work(&self, reading: Work) -> Work {
-        if self.filter.as_deref().is_some_and(Filter::is_expensive) { Work::Unpacking } else { reading }
+        if self.filter.as_deref().is_some_and(Filter::is_expensive) { Work::Heavy } else { reading }
     }
 }
 
@@ -57,7 +57,7 @@ pub(crate) struct PageWriter<'l> {
     writer: RecordWriter,
     records: usize,
     partition: PartitionIndex,
-    tally: Tally,
+    tally: FilterCounts,
     begun: Instant,
     /// Whether a record did not fit.
     is_full: bool,
@@ -81,7 +81,7 @@ impl<'l> PageWriter<'l> {
             writer: RecordWriter::new(limits.format, limits.max_bytes, permit),
             records: 0,
             partition: PartitionIndex::new(0),
-            tally: Tally::default(),
+            tally: FilterCounts::default(),
             begun: Instant::now(),
             is_full: false,
         })
@@ -101,7 +101,7 @@ impl<'l> PageWriter<'l> {
     pub(crate) fn finish(mut self, is_caught_up: bool) -> (Vec<u8>, Permit) {
         self.out.push(b']');
         if self.limits.filter.is_some() {
-            let Tally { scanned, errors } = self.tally;
+            let FilterCounts { scanned, errors } = self.tally;
             let stop = match (is_caught_up, self.is_full) {
                 (true, _) => "end",
                 (false, true) => "limit",
@@ -132,7 +132,7 @@ impl<'l> PageWriter<'l> {
         let mut next_offset = fetched.start;
         for batch in StoredBatches::new(fetched.batches.clone()) {
             match batch
-                .map_err(UnpackError::from)
+                .map_err(DecompressError::from)
                 .and_then(|batch| self.write_batch(&batch, fetched.is_verified, &mut next_offset, admission))
             {
                 Ok(PageSpace::Left) => {}
@@ -151,7 +151,7 @@ impl<'l> PageWriter<'l> {
         is_verified: bool,
         next_offset: &mut Offset,
         admission: &Limit,
-    ) -> Result<PageSpace, UnpackError> {
+    ) -> Result<PageSpace, DecompressError> {
         let end = batch.header.last_offset().next();
         if end <= *next_offset {
             return Ok(PageSpace::Left);
@@ -160,7 +160,7 @@ impl<'l> PageWriter<'l> {
             batch.verify()?;
         }
         if !batch.header.is_control() {
-            let (records, _unpacked) = unpack_verified(batch, admission)?;
+            let (records, _decompressed) = decompress_verified(batch, admission)?;
             if self.write_records(&records, next_offset)? == PageSpace::Full {
                 return Ok(PageSpace::Full);
             }
@@ -170,7 +170,7 @@ impl<'l> PageWriter<'l> {
         Ok(PageSpace::Left)
     }
 
-    fn write_records(&mut self, records: &Records, next_offset: &mut Offset) -> Result<PageSpace, UnpackError> {
+    fn write_records(&mut self, records: &Records, next_offset: &mut Offset) -> Result<PageSpace, DecompressError> {
         for record in records {
             let record = record?;
             if record.offset < *next_offset {

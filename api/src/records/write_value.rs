@@ -12,11 +12,11 @@ use tidegate_types::record::Record;
 use tidegate_types::{Encoding, Offset, PartitionIndex, StoredBatch, StoredBatches};
 
 use super::cloud_events::is_structured;
+use super::decompress::{DecompressError, decompress};
 use super::event_headers;
 use super::json_scanner::check;
-use super::unpack::{UnpackError, unpack};
 use crate::error::ApiError;
-use crate::filter::{Filter, Tally};
+use crate::filter::{Filter, FilterCounts};
 
 const KEY: HeaderName = HeaderName::from_static("record-key");
 const KEY_BASE64: HeaderName = HeaderName::from_static("record-key-base64");
@@ -179,13 +179,13 @@ pub(crate) fn find(
     admission: &Limit,
 ) -> Result<Option<(FoundRecord, Permit)>, ApiError> {
     for batch in StoredBatches::new(batches.clone()) {
-        let batch = batch.map_err(|error| UnpackError::from(error).into_problem(partition, offset))?;
+        let batch = batch.map_err(|error| DecompressError::from(error).into_problem(partition, offset))?;
         if batch.header.first_offset() > offset {
             return Ok(None);
         }
         if batch.header.last_offset() >= offset {
             let is_wanted = |record: &Record<'_>| {
-                filter.map_or(Ok(true), |it| it.matches(partition, record, &mut Tally::default()))
+                filter.map_or(Ok(true), |it| it.matches(partition, record, &mut FilterCounts::default()))
             };
             return find_in(&batch, offset, is_wanted, admission)
                 .map_err(|error| error.into_problem(partition, batch.header.first_offset()));
@@ -199,8 +199,8 @@ fn find_in(
     offset: Offset,
     is_wanted: impl Fn(&Record<'_>) -> Result<bool, TooExpensive>,
     admission: &Limit,
-) -> Result<Option<(FoundRecord, Permit)>, UnpackError> {
-    let (records, _unpacked) = unpack(batch, admission)?;
+) -> Result<Option<(FoundRecord, Permit)>, DecompressError> {
+    let (records, _decompressed) = decompress(batch, admission)?;
     if batch.header.is_control() {
         return Ok(None);
     }
@@ -220,7 +220,7 @@ mod tests {
     use tidegate_types::ErrorCode;
     use tidegate_types::record::Header;
 
-    use super::super::fixtures::{batch, control, ones, packed, with_gap};
+    use super::super::fixtures::{batch, compressed, control, ones, with_gap};
     use tidegate_cluster::LimitKind;
 
     use super::*;
@@ -336,7 +336,7 @@ mod tests {
         *damaged.last_mut().unwrap() ^= 1;
         assert_eq!(find(&damaged.into(), 12).unwrap_err().code(), ErrorCode::CorruptLog);
 
-        let log = Bytes::from(packed(&[(Encoding::Text, None, Some(&vec![b'x'; 500_000]), &[])]));
+        let log = Bytes::from(compressed(&[(Encoding::Text, None, Some(&vec![b'x'; 500_000]), &[])]));
         for (room, is_enough) in [(400_000, false), (600_000, false), (2_000_000, true)] {
             let admission = Limit::new(LimitKind::Requests, room);
             match super::find(&log, PARTITION, Offset::ZERO, None, &admission) {

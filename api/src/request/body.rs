@@ -66,8 +66,8 @@ async fn read_snappy(
 ) -> Result<(Bytes, BodyMemory), ApiError> {
     let mut as_sent = headers.clone();
     as_sent.remove(CONTENT_ENCODING);
-    let (packed, mut permit) = read_streamable(admission, limits, &as_sent, body).await?;
-    let plain = match Codec::Snappy.decompress(&packed, limits.body_bytes) {
+    let (compressed, mut permit) = read_streamable(admission, limits, &as_sent, body).await?;
+    let plain = match Codec::Snappy.decompress(&compressed, limits.body_bytes) {
         Ok(plain) => plain,
         Err(CompressionError::TooLarge { .. }) => return Err(too_large(limits)),
         Err(CompressionError::Malformed { .. }) => return Err(undecodable()),
@@ -90,7 +90,7 @@ async fn read_streamable(
     headers: &HeaderMap,
     body: Body,
 ) -> Result<(Bytes, BodyMemory), ApiError> {
-    let mut arriving = Arriving::new(limits, headers, body)?;
+    let mut arriving = IncomingBody::new(limits, headers, body)?;
     arriving.is_whole = true;
     if arriving.decoder.is_none() {
         let Some(first) = arriving.frame().await? else {
@@ -110,7 +110,7 @@ async fn read_streamable(
 async fn read_parts(
     admission: &dyn BodyLimits,
     limits: &Limits,
-    mut arriving: Arriving,
+    mut arriving: IncomingBody,
 ) -> Result<(Bytes, BodyMemory), ApiError> {
     let length = arriving.plain_length();
     let mut upload = Upload::new(admission, length, limits.body_bytes);
@@ -146,7 +146,7 @@ pub(super) fn refuse(error: tidegate_cluster::Error) -> ApiError {
 }
 
 /// A body that is being received.
-pub(super) struct Arriving {
+pub(super) struct IncomingBody {
     body: Body,
     decoder: Option<Box<Decoder>>,
     /// Received but not yet decompressed.
@@ -163,7 +163,7 @@ pub(super) struct Arriving {
     decoded_since_yield: usize,
 }
 
-impl Arriving {
+impl IncomingBody {
     pub(super) fn new(limits: &Limits, headers: &HeaderMap, body: Body) -> Result<Self, ApiError> {
         let decoder = content_coding(headers)?.map(Decoder::new).transpose()?.map(Box::new);
         let length =

@@ -1,9 +1,9 @@
 //! Reads bodies of lines in pieces. A body may be endless; only one piece of it is in memory.
 //!
-//! | [`Cut`] | a piece ends | effect |
+//! | [`SplitRule`] | a piece ends | effect |
 //! |---|---|---|
-//! | [`Cut::Counted`] | when it is full, or at the proper end of the body | a repeated body has the same pieces |
-//! | [`Cut::Arrived`] | after the last complete line that has arrived | no line waits, and the client may pause |
+//! | [`SplitRule::Counted`] | when it is full, or at the proper end of the body | a repeated body has the same pieces |
+//! | [`SplitRule::Arrived`] | after the last complete line that has arrived | no line waits, and the client may pause |
 //!
 //! If a body breaks off, the bytes behind its last line feed are never returned.
 
@@ -16,7 +16,7 @@ use axum::http::header::CONTENT_LENGTH;
 use bytes::{Bytes, BytesMut};
 use tidegate_types::{ErrorCode, Limits};
 
-use super::body::{Arriving, refuse};
+use super::body::{IncomingBody, refuse};
 use super::text_start::JsonStart;
 use super::upload::{BodyLimits, BodyMemory, SMALL_START_BYTES, Upload};
 use crate::error::ApiError;
@@ -29,7 +29,7 @@ const PAUSED_BYTES_MAX: usize = SMALL_START_BYTES;
 
 /// Where a piece ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Cut {
+pub enum SplitRule {
     /// After a fixed number of lines or bytes.
     Counted,
     /// After the last complete line that has arrived.
@@ -38,8 +38,8 @@ pub enum Cut {
 
 /// Reads a body of lines.
 pub struct BodyLines {
-    arriving: Arriving,
-    cut: Cut,
+    arriving: IncomingBody,
+    cut: SplitRule,
     admission: Box<dyn BodyLimits>,
     /// Decompressed bytes that no piece contains yet.
     buffer: BytesMut,
@@ -68,7 +68,7 @@ impl BodyLines {
     ///
     /// # Errors
     /// 415 `unsupported-content-encoding`, 503 `overloaded`, `starting`, `draining`.
-    pub fn new(state: &ApiState, headers: &HeaderMap, body: Body, cut: Cut) -> Result<Self, ApiError> {
+    pub fn new(state: &ApiState, headers: &HeaderMap, body: Body, cut: SplitRule) -> Result<Self, ApiError> {
         let admission = Box::new((state.gateway()?.clone(), state.waiting_bodies.clone()));
         Self::with_limits(admission, state.limits(), headers, body, cut)
     }
@@ -78,7 +78,7 @@ impl BodyLines {
         limits: &Limits,
         headers: &HeaderMap,
         body: Body,
-        cut: Cut,
+        cut: SplitRule,
     ) -> Result<Self, ApiError> {
         let unbounded = {
             let mut headers = headers.clone();
@@ -87,7 +87,7 @@ impl BodyLines {
         };
         let upload = Upload::new(&*admission, None, limits.body_bytes);
         Ok(Self {
-            arriving: Arriving::new(limits, &unbounded, body)?,
+            arriving: IncomingBody::new(limits, &unbounded, body)?,
             cut,
             admission,
             buffer: BytesMut::new(),
@@ -105,8 +105,8 @@ impl BodyLines {
     }
 
     /// Waits for the next piece: `lines_max` lines, or fewer if they have `bytes_max` bytes. It is shorter at the
-    /// proper end of the body, and with [`Cut::Arrived`] if no more lines have arrived. Returns `None` after the last
-    /// piece. If this future is dropped, the next call begins with the same line.
+    /// proper end of the body, and with [`SplitRule::Arrived`] if no more lines have arrived. Returns `None` after the
+    /// last piece. If this future is dropped, the next call begins with the same line.
     ///
     /// # Errors
     /// 413 `body-too-large` for a line over the limit, 400 `malformed-body`, 408 `request-timeout`, 503 `overloaded`.
@@ -126,12 +126,12 @@ impl BodyLines {
                     line_start = self.buffer.len();
                 }
                 break;
-            } else if self.cut == Cut::Arrived && !found.is_empty() {
+            } else if self.cut == SplitRule::Arrived && !found.is_empty() {
                 break;
             } else {
                 searched = self.buffer.len();
                 self.check_line(searched - line_start, found.len())?;
-                self.read_more(self.cut == Cut::Arrived && searched <= PAUSED_BYTES_MAX).await?;
+                self.read_more(self.cut == SplitRule::Arrived && searched <= PAUSED_BYTES_MAX).await?;
             }
         }
         if found.is_empty() {
@@ -164,7 +164,7 @@ impl BodyLines {
             match JsonStart::of(&self.buffer) {
                 JsonStart::Json(first) => return Ok(Some(first)),
                 JsonStart::Unclear if !self.ended && self.buffer.len() <= PAUSED_BYTES_MAX => {
-                    self.read_more(self.cut == Cut::Arrived).await?;
+                    self.read_more(self.cut == SplitRule::Arrived).await?;
                 }
                 JsonStart::Text | JsonStart::Unclear => return Ok(None),
             }
@@ -259,7 +259,7 @@ mod tests {
         Limits { body_bytes: 100_000, body_idle_timeout_ms: 60, ..Limits::default() }
     }
 
-    fn reader(admission: &Limit, headers: &HeaderMap, body: Body, cut: Cut) -> BodyLines {
+    fn reader(admission: &Limit, headers: &HeaderMap, body: Body, cut: SplitRule) -> BodyLines {
         BodyLines::with_limits(Box::new(admission.clone()), &limits(), headers, body, cut).unwrap()
     }
 
@@ -271,7 +271,7 @@ mod tests {
     ) -> Vec<(u64, Vec<Vec<u8>>)> {
         let admission = Limit::new(LimitKind::Requests, 1 << 20);
         let body = Body::from_stream(stream::iter(parts.into_iter().map(Ok::<_, io::Error>)));
-        let mut reader = reader(&admission, headers, body, Cut::Counted);
+        let mut reader = reader(&admission, headers, body, SplitRule::Counted);
         let mut all = Vec::new();
         while let Some(lines) = reader.next_lines(lines_max, bytes_max).await.unwrap() {
             assert_eq!(reader.next_line(), lines.first_line + lines.lines.len() as u64);
@@ -306,8 +306,8 @@ mod tests {
         let admission = Limit::new(LimitKind::Requests, 1 << 20);
         let endless =
             || stream::iter([Ok::<_, io::Error>(b"{}\n".to_vec())]).chain(stream::repeat_with(|| Ok(vec![b'x'; 1000])));
-        let mut counted = reader(&admission, &HeaderMap::new(), Body::from_stream(endless()), Cut::Counted);
-        let mut arrived = reader(&admission, &HeaderMap::new(), Body::from_stream(endless()), Cut::Arrived);
+        let mut counted = reader(&admission, &HeaderMap::new(), Body::from_stream(endless()), SplitRule::Counted);
+        let mut arrived = reader(&admission, &HeaderMap::new(), Body::from_stream(endless()), SplitRule::Arrived);
         assert_eq!(arrived.next_lines(1000, 1 << 20).await.unwrap().map(|piece| piece.lines.len()), Some(1));
         for reader in [&mut counted, &mut arrived] {
             let error = reader.next_lines(1000, 1 << 20).await.unwrap_err();
@@ -327,8 +327,12 @@ mod tests {
         } else {
             stream::pending().right_stream()
         };
-        let mut reader =
-            reader(&admission, &HeaderMap::new(), Body::from_stream(stream::iter(parts).chain(end)), Cut::Arrived);
+        let mut reader = reader(
+            &admission,
+            &HeaderMap::new(),
+            Body::from_stream(stream::iter(parts).chain(end)),
+            SplitRule::Arrived,
+        );
         let mut lines = Vec::new();
         loop {
             // Much longer than the idle timeout of other bodies.
@@ -346,8 +350,8 @@ mod tests {
         }
     }
 
-    /// With [`Cut::Arrived`], each complete line is returned at once and the client may pause, unless it leaves a long
-    /// incomplete line. If the connection breaks, an incomplete line is not returned.
+    /// With [`SplitRule::Arrived`], each complete line is returned at once and the client may pause, unless it leaves a
+    /// long incomplete line. If the connection breaks, an incomplete line is not returned.
     #[tokio::test]
     async fn lines_are_returned_as_they_arrive() {
         let whole = || vec!["one".to_owned(), "two".to_owned()];
@@ -360,7 +364,7 @@ mod tests {
 
     #[tokio::test]
     async fn lines_wait_for_memory() {
-        for cut in [Cut::Counted, Cut::Arrived] {
+        for cut in [SplitRule::Counted, SplitRule::Arrived] {
             let admission = Limit::new(LimitKind::Requests, 10);
             let taken = admission.admit(8).unwrap();
             let mut waiting = reader(&admission, &HeaderMap::new(), Body::from("line\n"), cut);
@@ -373,7 +377,7 @@ mod tests {
     }
 
     proptest! {
-        /// With [`Cut::Counted`], the pieces depend only on the body, not on the parts in which it arrives.
+        /// With [`SplitRule::Counted`], the pieces depend only on the body, not on the parts in which it arrives.
         #[test]
         fn counted_pieces_do_not_depend_on_arrival(
             body in proptest::collection::vec(prop_oneof![Just(b'\n'), Just(b'a')], 0..200),

@@ -22,16 +22,16 @@ mod upload;
 pub use body::read_body;
 pub use decode::ContentCoding;
 pub use json::{Handling, IgnoredFields, Json, OptionalJson, Unaudited, parse_json, parse_json_as};
-pub use lines::{BodyLines, Cut, Lines};
+pub use lines::{BodyLines, Lines, SplitRule};
 pub(crate) use negotiation::accepted_coding;
 pub use negotiation::{accepts_coding, content_type, etag_matches, is_json, is_json_lines, require_json};
+pub(crate) use path::{
+    AckPath, StepPath, TransactionalIdPath, number as path_number, read_queue_name, read_transaction_id,
+    read_transactional_id, require_partition,
+};
 pub use path::{
     GroupMemberPath, GroupPath, NodePath, PartitionPath, ProducerPath, QueuePath, ReassignmentPath, RecordPath,
     TokenPath, TopicPath, TransactionPath, UserPath, is_producer_name, partition_of,
-};
-pub(crate) use path::{
-    StepPath, TransactionalIdPath, VerdictPath, number as path_number, read_queue_name, read_transaction_id,
-    read_transactional_id, require_partition,
 };
 pub(crate) use query::parse as parse_query;
 pub use query::{NoParameters, Query, require_range};

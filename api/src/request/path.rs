@@ -113,24 +113,24 @@ pub(crate) fn read_queue_name(text: &str) -> Result<GroupId, ApiError> {
     GroupId::new(text).map_err(|error| ApiError::invalid("/queue", "queue-name", error.to_string()))
 }
 
-/// `{receipt}` and `{verdict}` of the path.
+/// `{receipt}` and `{ack_type}` of the path.
 #[derive(Debug, Clone, IntoParams)]
 #[into_params(parameter_in = Path)]
-pub(crate) struct VerdictPath {
+pub(crate) struct AckPath {
     /// The receipt of the delivery.
     #[param(example = "AQAFAGJp3JbXq1xk")]
     pub(crate) receipt: String,
     /// `ack`, `nack`, `reject`, `extend` or `release`, as in `settleRecords`.
     #[param(pattern = "^(ack|nack|reject|extend|release)$", example = "ack")]
-    pub(crate) verdict: String,
+    pub(crate) ack_type: String,
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for VerdictPath {
+impl<S: Send + Sync> FromRequestParts<S> for AckPath {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
         let params = path_params(parts, state).await?;
-        Ok(Self { receipt: param(&params, "receipt").to_owned(), verdict: param(&params, "verdict").to_owned() })
+        Ok(Self { receipt: param(&params, "receipt").to_owned(), ack_type: param(&params, "ack_type").to_owned() })
     }
 }
 

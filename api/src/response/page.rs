@@ -25,7 +25,7 @@ pub(crate) async fn respond<E: Serialize>(
     end: impl FnOnce(&[(Fetched, Offset)]) -> E + Send + 'static,
 ) -> Result<Response, ApiError> {
     let stored_bytes = fetched.iter().map(|fetched| fetched.batches.len()).sum();
-    let work = fetched.iter().map(|fetched| Work::on_batches(&fetched.batches)).find(|work| *work == Work::Unpacking);
+    let work = fetched.iter().map(|fetched| Work::on_batches(&fetched.batches)).find(|work| *work == Work::Heavy);
     let work = limits.work(work.unwrap_or(Work::Bytes(stored_bytes)));
     let own = gateway.clone();
     let write = move || -> Result<_, ApiError> {

@@ -109,7 +109,7 @@ struct LeaveGroup {
     /// with its `instance_id`.
     #[param(nullable = false, default = false)]
     #[schema(nullable = false, default = false)]
-    hold: Option<bool>,
+    keep_partitions: Option<bool>,
 }
 
 /// Join a group
@@ -210,8 +210,8 @@ async fn heartbeat(
 
 /// Leave a group
 ///
-/// Other members get the partitions at once, or with `hold` after the session timeout, if the member does not come
-/// back.
+/// Other members get the partitions at once, or with `keep_partitions` after the session timeout, if the member does
+/// not come back.
 #[utoipa::path(
     delete, path = "/v1/groups/{group}/members/{member}", operation_id = "leaveGroup", tag = "groups", params(GroupMemberPath, LeaveGroup),
     responses((status = 204, description = "The group has no such member any more"))
@@ -249,7 +249,10 @@ async fn leave_group_by_post(
 impl LeaveGroup {
     async fn run(&self, state: &ApiState, path: &GroupMemberPath) -> Result<StatusCode, ApiError> {
         let cursor = self.cursor.as_deref().map(|cursor| path.read_cursor(cursor)).transpose()?;
-        state.gateway()?.leave_group(&path.group, &path.member, cursor.as_ref(), self.hold.unwrap_or(false)).await?;
+        state
+            .gateway()?
+            .leave_group(&path.group, &path.member, cursor.as_ref(), self.keep_partitions.unwrap_or(false))
+            .await?;
         Ok(StatusCode::NO_CONTENT)
     }
 }

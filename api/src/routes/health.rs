@@ -61,12 +61,12 @@ fn ready_cluster(state: &ApiState, must_be_in_sync: bool) -> Result<ClusterDescr
         error.with("checks", vec![check])
     })?;
     let cluster = gateway.describe_cluster();
-    let standing = gateway.standing();
-    if !standing.is_online {
-        return Err(ApiError::from(Error::Unconfirmed).with("checks", vec!["confirmed"]));
+    let readiness = gateway.readiness();
+    if !readiness.is_online {
+        return Err(ApiError::from(Error::NodeLeaseExpired).with("checks", vec!["node-lease"]));
     }
 
-    let (check, detail) = match standing.lagging_replicas {
+    let (check, detail) = match readiness.lagging_replicas {
         _ if cluster.controller.is_none() && must_be_in_sync => {
             ("metadata-leader", "the metadata has no leader just now".to_owned())
         }

@@ -4,8 +4,8 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
-use tidegate_cluster::{Error, Permit, Settle, Work};
-use tidegate_model::queues::{Outcome, Verdict};
+use tidegate_cluster::{Error, Permit, RecordAck, Work};
+use tidegate_model::queues::{AckType, Outcome};
 use tidegate_types::ErrorCode;
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -15,12 +15,12 @@ use crate::error::ApiError;
 use crate::produce::idempotency_headers::read_key;
 use crate::records::schemas::RawBytes;
 use crate::records::write_jobs::{DeliveryFields, JobWriter, further_fields, raw_value};
-use crate::request::{Json, NoParameters, OptionalJson, Query, QueuePath, VerdictPath};
+use crate::request::{AckPath, Json, NoParameters, OptionalJson, Query, QueuePath};
 use crate::response::counted_body;
 use crate::response::json::JsonBody;
 use crate::schemas::work::{
-    Echo, ExtendItem, NackItem, QueuedRecord, Receive, ReceiveFields, RejectItem, VerdictResult, with_receive_fields,
-    with_verdict_fields,
+    AckResult, EchoedReceipts, ExtendItem, NackItem, QueuedRecord, Receive, ReceiveFields, RejectItem, with_ack_fields,
+    with_receive_fields,
 };
 use crate::state::ApiState;
 
@@ -42,7 +42,7 @@ with_receive_fields! {
     struct ReceiveRecords {}
 }
 
-with_verdict_fields! {
+with_ack_fields! {
     /// What has become of delivered records. The verdicts are taken in the order of these fields.
     #[derive(Debug, Deserialize, ToSchema)]
     #[schema(example = json!({"ack": ["AQAFAGJp3JbXq1xk"]}))]
@@ -71,7 +71,7 @@ struct ReceivedRecords {
     /// The length of their lease, in ms.
     lease_ms: u32,
     /// One for each receipt of `ack`.
-    results: Vec<VerdictResult>,
+    results: Vec<AckResult>,
 }
 
 /// The results of verdicts.
@@ -79,7 +79,7 @@ struct ReceivedRecords {
 #[schema(example = json!({"results": [{"receipt": "AQAFAGJp3JbXq1xk", "outcome": "ok"}]}))]
 struct SettledRecords {
     /// One for each verdict, in the order in which they were taken.
-    results: Vec<VerdictResult>,
+    results: Vec<AckResult>,
 }
 
 #[derive(Debug, Default, Deserialize, IntoParams)]
@@ -100,7 +100,7 @@ struct ReceiveValueQuery {
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
-struct VerdictQuery {
+struct AckQuery {
     /// For `nack`: the time until the next delivery in ms, in place of the queue's backoff.
     #[param(nullable = false, minimum = 0, maximum = 2_592_000_000_i64)]
     delay_ms: Option<u64>,
@@ -129,11 +129,11 @@ async fn receive_records(
     headers: HeaderMap,
     OptionalJson(mut body): OptionalJson<ReceiveRecords>,
 ) -> Result<Response, ApiError> {
-    let Receive { request, verdicts, format } =
+    let Receive { request, acks, format } =
         body.value.take_receive().check(read_key(&headers)?, state.limits(), '/')?;
     let gateway = state.gateway()?;
-    let echo = Echo::of(&verdicts);
-    let received = gateway.receive(&path.queue, &request, verdicts).await?;
+    let echo = EchoedReceipts::of(&acks);
+    let received = gateway.receive(&path.queue, &request, acks).await?;
 
     let unsent = gateway.unsent(&received, &request);
     let own = gateway.clone();
@@ -174,9 +174,9 @@ async fn settle_records(
     _: Query<NoParameters>,
     mut body: Json<SettleRecords>,
 ) -> Result<Response, ApiError> {
-    let verdicts = body.value.take_verdicts();
-    let echo = Echo::of(&verdicts);
-    let outcomes = state.gateway()?.settle(&path.queue, verdicts).await?;
+    let acks = body.value.take_acks();
+    let echo = EchoedReceipts::of(&acks);
+    let outcomes = state.gateway()?.settle(&path.queue, acks).await?;
     Ok((body.ignored, JsonBody(SettledRecords { results: echo.results(&outcomes) })).into_response())
 }
 
@@ -219,22 +219,22 @@ async fn receive_value(
 ///
 /// As `settleRecords` for one verdict. Each result but `ok` is a problem, except that a repeated `ack` succeeds.
 #[utoipa::path(
-    post, path = "/v1/queues/{queue}/receipts/{receipt}/{verdict}", operation_id = "settleRecord", tag = "queues",
-    params(QueuePath, VerdictPath, VerdictQuery),
+    post, path = "/v1/queues/{queue}/receipts/{receipt}/{ack_type}", operation_id = "settleRecord", tag = "queues",
+    params(QueuePath, AckPath, AckQuery),
     responses((status = 204, description = "The verdict is durable"))
 )]
 async fn settle_record(
     state: ApiState,
     path: QueuePath,
-    VerdictPath { receipt, verdict }: VerdictPath,
-    Query(VerdictQuery { delay_ms, error, lease_ms }): Query<VerdictQuery>,
+    AckPath { receipt, ack_type }: AckPath,
+    Query(AckQuery { delay_ms, error, lease_ms }): Query<AckQuery>,
 ) -> Result<StatusCode, ApiError> {
-    let (verdict, takes): (_, &[_]) = match verdict.as_str() {
-        "ack" => (Verdict::Ack, &[]),
-        "nack" => (Verdict::Nack { delay_ms }, &["delay_ms", "error"]),
-        "reject" => (Verdict::Reject, &["error"]),
-        "extend" => (Verdict::Extend { lease_ms }, &["lease_ms"]),
-        "release" => (Verdict::Release, &[]),
+    let (ack_type, takes): (_, &[_]) = match ack_type.as_str() {
+        "ack" => (AckType::Ack, &[]),
+        "nack" => (AckType::Nack { delay_ms }, &["delay_ms", "error"]),
+        "reject" => (AckType::Reject, &["error"]),
+        "extend" => (AckType::Extend { lease_ms }, &["lease_ms"]),
+        "release" => (AckType::Release, &[]),
         _ => return Err(ApiError::new(ErrorCode::RouteNotFound, "a verdict is ack, nack, reject, extend or release")),
     };
     let given = [("delay_ms", delay_ms.is_some()), ("error", error.is_some()), ("lease_ms", lease_ms.is_some())];
@@ -242,7 +242,7 @@ async fn settle_record(
         return Err(ApiError::malformed_parameter(name, "it does not belong to this verdict"));
     }
 
-    let outcomes = state.gateway()?.settle(&path.queue, vec![Settle { receipt, verdict, error }]).await?;
-    let refused = outcomes.into_iter().find(|outcome| (*outcome, verdict) != (Outcome::Finished, Verdict::Ack));
+    let outcomes = state.gateway()?.settle(&path.queue, vec![RecordAck { receipt, ack_type, error }]).await?;
+    let refused = outcomes.into_iter().find(|outcome| (*outcome, ack_type) != (Outcome::Finished, AckType::Ack));
     refused.and_then(Outcome::error).map_or(Ok(StatusCode::NO_CONTENT), |error| Err(Error::from(error).into()))
 }

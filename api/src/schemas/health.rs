@@ -26,10 +26,10 @@ pub struct Health {
     "advice": "check the disk and the kernel's log"
 }))]
 pub(crate) struct FaultDetail {
-    /// The kind of fault: `node-unconfirmed`, `metadata-differs`, `no-controller`, `node-silent`, `partition-offline`,
-    /// `no-leader`, `partition-read-only`, `not-enough-replicas`, `replica-diverged`, `replica-damaged`, `link-cut`,
-    /// `disk-stalled`, `disk-full`, `replica-stalled`, `limit-exhausted` or `compaction-failed`. Later versions may add
-    /// kinds.
+    /// The kind of fault: `node-lease-expired`, `metadata-differs`, `no-controller`, `node-unresponsive`,
+    /// `partition-offline`, `no-leader`, `partition-read-only`, `not-enough-replicas`, `replica-diverged`,
+    /// `replica-damaged`, `peer-unreachable`, `disk-stalled`, `disk-full`, `replica-stalled`, `limit-exhausted` or
+    /// `compaction-failed`. Later versions may add kinds.
     #[schema(value_type = String)]
     code: &'static str,
     /// The node that has the fault. Absent for `no-leader` and `not-enough-replicas`.

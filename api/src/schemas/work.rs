@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tidegate_cluster::{ReceiveRequest, Settle};
-use tidegate_model::queues::{Outcome, Verdict};
+use tidegate_cluster::{ReceiveRequest, RecordAck};
+use tidegate_model::queues::{AckType, Outcome};
 use tidegate_types::Limits;
 use utoipa::ToSchema;
 
@@ -69,7 +69,7 @@ macro_rules! with_receive_fields {
 pub(crate) use with_receive_fields;
 
 /// As [`with_receive_fields`], for verdicts.
-macro_rules! with_verdict_fields {
+macro_rules! with_ack_fields {
     ($(#[$($attribute:tt)*])* $visibility:vis struct $name:ident { $($own_fields:tt)* }) => {
         $(#[$($attribute)*])*
         $visibility struct $name {
@@ -93,21 +93,21 @@ macro_rules! with_verdict_fields {
 
         impl $name {
             /// Takes the verdicts out of the request, in the order of its fields.
-            $visibility fn take_verdicts(&mut self) -> Vec<tidegate_cluster::Settle> {
-                use tidegate_model::queues::Verdict;
-                use $crate::schemas::work::verdicts;
+            $visibility fn take_acks(&mut self) -> Vec<tidegate_cluster::RecordAck> {
+                use tidegate_model::queues::AckType;
+                use $crate::schemas::work::acks;
 
-                let mut all = verdicts(self.ack.take().unwrap_or_default(), Verdict::Ack);
+                let mut all = acks(self.ack.take().unwrap_or_default(), AckType::Ack);
                 all.extend(self.nack.take().into_iter().flatten().map(Into::into));
                 all.extend(self.reject.take().into_iter().flatten().map(Into::into));
                 all.extend(self.extend.take().into_iter().flatten().map(Into::into));
-                all.extend(verdicts(self.release.take().unwrap_or_default(), Verdict::Release));
+                all.extend(acks(self.release.take().unwrap_or_default(), AckType::Release));
                 all
             }
         }
     };
 }
-pub(crate) use with_verdict_fields;
+pub(crate) use with_ack_fields;
 
 /// A receive as a request states it.
 #[derive(Debug, Default)]
@@ -126,7 +126,7 @@ pub(crate) struct ReceiveFields {
 #[derive(Debug)]
 pub(crate) struct Receive {
     pub(crate) request: ReceiveRequest,
-    pub(crate) verdicts: Vec<Settle>,
+    pub(crate) acks: Vec<RecordAck>,
     pub(crate) format: ValueFormat,
 }
 
@@ -151,12 +151,12 @@ impl ReceiveFields {
             ..ReceiveRequest::new(self.worker.unwrap_or_default())
         };
         let format = ValueFormat { shape: self.encoding.unwrap_or_default(), json_depth: limits.json_depth };
-        Ok(Receive { request, verdicts: verdicts(self.ack, Verdict::Ack), format })
+        Ok(Receive { request, acks: acks(self.ack, AckType::Ack), format })
     }
 }
 
-pub(crate) fn verdicts(receipts: Vec<String>, verdict: Verdict) -> Vec<Settle> {
-    receipts.into_iter().map(|receipt| Settle { receipt, verdict, error: None }).collect()
+pub(crate) fn acks(receipts: Vec<String>, ack_type: AckType) -> Vec<RecordAck> {
+    receipts.into_iter().map(|receipt| RecordAck { receipt, ack_type, error: None }).collect()
 }
 
 /// A record that has failed.
@@ -173,9 +173,9 @@ pub(crate) struct NackItem {
     error: Option<String>,
 }
 
-impl From<NackItem> for Settle {
+impl From<NackItem> for RecordAck {
     fn from(NackItem { receipt, delay_ms, error }: NackItem) -> Self {
-        Self { receipt, verdict: Verdict::Nack { delay_ms }, error }
+        Self { receipt, ack_type: AckType::Nack { delay_ms }, error }
     }
 }
 
@@ -190,9 +190,9 @@ pub(crate) struct RejectItem {
     error: Option<String>,
 }
 
-impl From<RejectItem> for Settle {
+impl From<RejectItem> for RecordAck {
     fn from(RejectItem { receipt, error }: RejectItem) -> Self {
-        Self { receipt, verdict: Verdict::Reject, error }
+        Self { receipt, ack_type: AckType::Reject, error }
     }
 }
 
@@ -207,16 +207,16 @@ pub(crate) struct ExtendItem {
     lease_ms: Option<u32>,
 }
 
-impl From<ExtendItem> for Settle {
+impl From<ExtendItem> for RecordAck {
     fn from(ExtendItem { receipt, lease_ms }: ExtendItem) -> Self {
-        Self { receipt, verdict: Verdict::Extend { lease_ms }, error: None }
+        Self { receipt, ack_type: AckType::Extend { lease_ms }, error: None }
     }
 }
 
 /// What a verdict has done.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"receipt": "AQAFAGJp3JbXq1xk", "outcome": "ok"}))]
-pub(crate) struct VerdictResult {
+pub(crate) struct AckResult {
     /// The receipt.
     receipt: String,
     /// Only `ok` has changed something. `finished`: the record has ended, as after a repeated `ack`. `lease-over`: the
@@ -228,17 +228,17 @@ pub(crate) struct VerdictResult {
 
 /// The receipts of a request, for its results.
 #[derive(Debug)]
-pub(crate) struct Echo(Vec<String>);
+pub(crate) struct EchoedReceipts(Vec<String>);
 
-impl Echo {
-    pub(crate) fn of(verdicts: &[Settle]) -> Self {
+impl EchoedReceipts {
+    pub(crate) fn of(acks: &[RecordAck]) -> Self {
         let start = |text: &str| text[..text.floor_char_boundary(RECEIPT_BYTES_MAX)].replace(char::is_control, "?");
-        Self(verdicts.iter().map(|verdict| start(&verdict.receipt)).collect())
+        Self(acks.iter().map(|ack| start(&ack.receipt)).collect())
     }
 
-    pub(crate) fn results(self, outcomes: &[Outcome]) -> Vec<VerdictResult> {
+    pub(crate) fn results(self, outcomes: &[Outcome]) -> Vec<AckResult> {
         let Self(receipts) = self;
-        let result = |(receipt, outcome): (String, &Outcome)| VerdictResult { receipt, outcome: outcome.as_str() };
+        let result = |(receipt, outcome): (String, &Outcome)| AckResult { receipt, outcome: outcome.as_str() };
         receipts.into_iter().zip(outcomes).map(result).collect()
     }
 }
@@ -293,7 +293,7 @@ pub struct QueuedRecord {
     /// In a delivery: one more than the record's failures.
     #[schema(nullable = false, minimum = 1)]
     delivery: Option<u32>,
-    /// In a look: `ready`, `waiting`, `timed`, `leased`, `dying` or `dead`.
+    /// In a look: `ready`, `blocked`, `delayed`, `leased`, `dead_lettering` or `dead`.
     #[schema(nullable = false)]
     state: Option<String>,
     /// In a look at open records: how often it has failed.

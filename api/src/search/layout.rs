@@ -7,8 +7,8 @@ use tidegate_cluster::{Limit, Permit};
 use tidegate_types::{Encoding, Offset, PartitionIndex, Record, StoredBatch, StoredBatches, TopicPartition};
 
 use crate::error::ApiError;
+use crate::records::decompress::{DecompressError, decompress};
 use crate::records::json_text::put_base64;
-use crate::records::unpack::{UnpackError, unpack};
 use crate::records::write_json::{RecordWriter, ValueFormat, ValueShape, put_header_list};
 
 pub(crate) const CSV_HEADER: &[u8] = b"partition,offset,timestamp,key,value,headers\r\n";
@@ -79,8 +79,13 @@ impl PageEncoder {
             .map_err(|error| error.into_problem(at.partition, first.offset))
     }
 
-    fn batch(&mut self, at: &TopicPartition, batch: &StoredBatch, wanted: &[PageRecord]) -> Result<(), UnpackError> {
-        let (records, _unpacked) = unpack(batch, &self.memory)?;
+    fn batch(
+        &mut self,
+        at: &TopicPartition,
+        batch: &StoredBatch,
+        wanted: &[PageRecord],
+    ) -> Result<(), DecompressError> {
+        let (records, _decompressed) = decompress(batch, &self.memory)?;
         for record in records.iter() {
             let record = record?;
             let start = self.out.len();

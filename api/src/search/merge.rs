@@ -9,7 +9,7 @@ use serde::Deserialize;
 use tidegate_types::{Offset, Timestamp};
 use utoipa::ToSchema;
 
-use crate::filter::Tally;
+use crate::filter::FilterCounts;
 
 /// Which records come first.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, ToSchema)]
@@ -28,7 +28,7 @@ pub(super) struct Hit {
     /// The size of key, value and headers.
     pub(super) bytes: usize,
     /// The records between the previous hit and this one.
-    pub(super) passed: Tally,
+    pub(super) passed: FilterCounts,
 }
 
 /// The result of scanning some offsets.
@@ -38,7 +38,7 @@ pub(super) struct Scanned {
     /// In the order of the search.
     pub(super) hits: Vec<Hit>,
     /// The records after the last hit.
-    pub(super) passed: Tally,
+    pub(super) passed: FilterCounts,
     /// The timestamp of the last record, if there was one.
     pub(super) last: Option<Timestamp>,
 }
@@ -62,14 +62,14 @@ struct PartitionScan {
     unscanned: Range<Offset>,
     hits: VecDeque<Hit>,
     /// The records after the last hit.
-    passed: Tally,
+    passed: FilterCounts,
     last: Option<Timestamp>,
     is_new: bool,
 }
 
 /// The highest rank is first, and among equal ranks the lowest index.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Turn {
+struct HeapEntry {
     rank: i128,
     index: Reverse<usize>,
 }
@@ -79,9 +79,9 @@ pub(super) struct Merge {
     order: Order,
     parts: Vec<PartitionScan>,
     /// The partitions that are not finished, by their rank.
-    turns: BinaryHeap<Turn>,
+    heap: BinaryHeap<HeapEntry>,
     /// The records up to the hits that were taken.
-    tally: Tally,
+    tally: FilterCounts,
 }
 
 impl Merge {
@@ -89,15 +89,15 @@ impl Merge {
         let part = |unscanned| PartitionScan {
             unscanned,
             hits: VecDeque::new(),
-            passed: Tally::default(),
+            passed: FilterCounts::default(),
             last: None,
             is_new: true,
         };
         let mut merge = Self {
             order,
             parts: ranges.into_iter().map(part).collect(),
-            turns: BinaryHeap::new(),
-            tally: Tally::default(),
+            heap: BinaryHeap::new(),
+            tally: FilterCounts::default(),
         };
         (0..merge.parts.len()).for_each(|index| merge.queue(index));
         merge
@@ -109,27 +109,27 @@ impl Merge {
         let unknown = if part.is_new { i128::MAX } else { i128::MAX - 1 };
         let rank = millis.map_or(unknown, |millis| if self.order == Order::Newest { millis } else { -millis });
         if !part.hits.is_empty() || !part.unscanned.is_empty() {
-            self.turns.push(Turn { rank, index: Reverse(index) });
+            self.heap.push(HeapEntry { rank, index: Reverse(index) });
         }
     }
 
     pub(super) fn peek(&self) -> Step {
-        let Some(&Turn { index: Reverse(index), .. }) = self.turns.peek() else { return Step::End };
+        let Some(&HeapEntry { index: Reverse(index), .. }) = self.heap.peek() else { return Step::End };
         let part = &self.parts[index];
         let scan = || Step::Scan { part: index, offsets: part.unscanned.clone(), is_first: part.is_new };
         part.hits.front().map_or_else(scan, |hit| Step::Take(index, *hit))
     }
 
     pub(super) fn take(&mut self) {
-        let Some(Turn { index: Reverse(index), .. }) = self.turns.pop() else { return };
+        let Some(HeapEntry { index: Reverse(index), .. }) = self.heap.pop() else { return };
         if let Some(hit) = self.parts[index].hits.pop_front() {
-            self.tally = self.tally + hit.passed + Tally { scanned: 1, errors: 0 };
+            self.tally = self.tally + hit.passed + FilterCounts { scanned: 1, errors: 0 };
         }
         self.queue(index);
     }
 
     pub(super) fn scanned(&mut self, scanned: Scanned) {
-        let Some(Turn { index: Reverse(index), .. }) = self.turns.pop() else { return };
+        let Some(HeapEntry { index: Reverse(index), .. }) = self.heap.pop() else { return };
         let part = &mut self.parts[index];
         match self.order {
             Order::Oldest => part.unscanned.start = scanned.offsets.end,
@@ -145,7 +145,7 @@ impl Merge {
     }
 
     /// For each partition, the offsets with which another search continues this one; and the records before them.
-    pub(super) fn rest(&self) -> (Vec<Range<Offset>>, Tally) {
+    pub(super) fn rest(&self) -> (Vec<Range<Offset>>, FilterCounts) {
         let range = |part: &PartitionScan| match (part.hits.front(), self.order) {
             (None, _) => part.unscanned.clone(),
             (Some(hit), Order::Oldest) => hit.offset..part.unscanned.end,
@@ -180,7 +180,7 @@ mod tests {
         let mut scanned = Scanned {
             offsets: offset(range.start)..offset(range.end),
             hits: Vec::new(),
-            passed: Tally::default(),
+            passed: FilterCounts::default(),
             last: None,
         };
         for index in if order == Order::Oldest { range.collect::<Vec<_>>() } else { range.rev().collect() } {

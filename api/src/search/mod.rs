@@ -27,7 +27,7 @@ use self::merge::{Merge, Step};
 use self::scan::BatchScanner;
 pub(crate) use self::scan::Conditions;
 use crate::error::ApiError;
-use crate::filter::Tally;
+use crate::filter::FilterCounts;
 
 /// The time after which a page ends, although it is not full.
 const PAGE_TIME: Duration = Duration::from_millis(250);
@@ -165,7 +165,7 @@ impl Search {
     }
 
     /// The offsets that no page has covered yet, and what the filter has seen in the others.
-    pub(crate) fn rest(&self) -> (Vec<(PartitionIndex, Range<Offset>)>, Tally) {
+    pub(crate) fn rest(&self) -> (Vec<(PartitionIndex, Range<Offset>)>, FilterCounts) {
         let (ranges, tally) = self.merge.rest();
         (
             self.logs.iter().map(|log| log.id().partition).zip(ranges).filter(|(_, range)| !range.is_empty()).collect(),
@@ -177,7 +177,7 @@ impl Search {
         let (batches, covered) = self.read(part, offsets).await?;
         let scanner = Arc::clone(&self.scanner);
         let partition = self.logs[part].id().partition;
-        let work = if scanner.conditions.filter.is_some() { Work::Unpacking } else { Work::on_batches(&batches) };
+        let work = if scanner.conditions.filter.is_some() { Work::Heavy } else { Work::on_batches(&batches) };
         self.merge.scanned(self.gateway.compute(work, move || scanner.scan(partition, batches, covered)).await??);
         tokio::task::coop::consume_budget().await;
         Ok(())

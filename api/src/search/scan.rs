@@ -11,8 +11,8 @@ use tidegate_types::{Offset, PartitionIndex, Record, StoredBatch, StoredBatches,
 use super::layout::record_bytes;
 use super::merge::{Hit, Order, Scanned};
 use crate::error::ApiError;
-use crate::filter::{Filter, SCAN_TIME, Tally};
-use crate::records::unpack::{UnpackError, unpack};
+use crate::filter::{Filter, FilterCounts, SCAN_TIME};
+use crate::records::decompress::{DecompressError, decompress};
 
 /// What a search looks for.
 #[derive(Debug)]
@@ -39,7 +39,7 @@ impl BatchScanner {
     /// over.
     ///
     /// # Errors
-    /// As [`UnpackError::into_problem`].
+    /// As [`DecompressError::into_problem`].
     pub(super) fn scan(
         &self,
         partition: PartitionIndex,
@@ -47,9 +47,10 @@ impl BatchScanner {
         offsets: Range<Offset>,
     ) -> Result<Scanned, ApiError> {
         let batches = StoredBatches::new(batches).collect::<Result<Vec<_>, _>>();
-        let mut batches = batches.map_err(|error| UnpackError::from(error).into_problem(partition, offsets.start))?;
+        let mut batches =
+            batches.map_err(|error| DecompressError::from(error).into_problem(partition, offsets.start))?;
         batches.retain(|batch| batch.header.base_offset < offsets.end.to_i64() && !batch.header.is_control());
-        let mut scanned = Scanned { offsets, hits: Vec::new(), passed: Tally::default(), last: None };
+        let mut scanned = Scanned { offsets, hits: Vec::new(), passed: FilterCounts::default(), last: None };
         let begun = Instant::now();
         for batch in self.in_order(batches) {
             let is_whole = self.batch(partition, &batch, &mut scanned, begun);
@@ -76,8 +77,8 @@ impl BatchScanner {
         batch: &StoredBatch,
         scanned: &mut Scanned,
         begun: Instant,
-    ) -> Result<bool, UnpackError> {
-        let (records, _unpacked) = unpack(batch, &self.memory)?;
+    ) -> Result<bool, DecompressError> {
+        let (records, _decompressed) = decompress(batch, &self.memory)?;
         let _listed =
             self.memory.admit(usize::try_from(batch.header.record_count).unwrap_or(0) * size_of::<Record<'_>>())?;
         let mut records = records.iter().collect::<Result<Vec<_>, _>>()?;
@@ -107,12 +108,12 @@ impl BatchScanner {
     }
 
     /// The tally of a record that does not match.
-    fn reject(&self, partition: PartitionIndex, record: &Record<'_>) -> Result<Option<Tally>, UnpackError> {
+    fn reject(&self, partition: PartitionIndex, record: &Record<'_>) -> Result<Option<FilterCounts>, DecompressError> {
         let Conditions { filter, from, to, .. } = &self.conditions;
-        let mut tally = Tally::default();
+        let mut tally = FilterCounts::default();
         let is_in_time = from.is_none_or(|from| record.timestamp >= from) && to.is_none_or(|to| record.timestamp < to);
         let matches =
             is_in_time && filter.as_ref().map_or(Ok(true), |filter| filter.matches(partition, record, &mut tally))?;
-        Ok((!matches).then_some(Tally { scanned: 1, ..tally }))
+        Ok((!matches).then_some(FilterCounts { scanned: 1, ..tally }))
     }
 }

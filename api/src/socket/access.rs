@@ -14,7 +14,7 @@ use crate::auth::audit::is_refusal;
 use crate::auth::authenticate::authenticate;
 use crate::auth::credential::HttpCredential;
 use crate::auth::metered::Pause;
-use crate::auth::revocation::RightsWatch;
+use crate::auth::revocation::PermissionsWatch;
 use crate::error::ApiError;
 use crate::state::ApiState;
 
@@ -27,7 +27,7 @@ pub(super) struct SocketAccess {
     client: Arc<Client>,
     /// `None` until `hello`, and on a node that needs no credentials.
     caller: Option<Gateway>,
-    rights: RightsWatch,
+    permissions: PermissionsWatch,
     /// The time until `token_expiring`, unless that was sent or is not needed.
     warning: Option<Pause>,
     /// The time until the quota allows more records.
@@ -40,7 +40,7 @@ impl SocketAccess {
         Self {
             client,
             caller: None,
-            rights: RightsWatch::default(),
+            permissions: PermissionsWatch::default(),
             warning: None,
             pause: Pause::default(),
             in_flight: InFlight::default(),
@@ -76,7 +76,7 @@ impl SocketAccess {
         self.in_flight = InFlight::default();
         let renewed =
             new.admit(RequestKind::Ordinary, true).and_then(|in_flight| caller.renew(&new).map(|()| in_flight));
-        self.in_flight = renewed.inspect_err(|_| self.in_flight = caller.hold())?;
+        self.in_flight = renewed.inspect_err(|_| self.in_flight = caller.count_in_flight())?;
         self.watch(caller);
         Ok(())
     }
@@ -84,7 +84,7 @@ impl SocketAccess {
     fn watch(&mut self, caller: Gateway) {
         let left = caller.time_left().filter(|left| *left / 2 >= WARNING_TIME_MIN);
         self.warning = left.map(|left| Pause::new(left - WARNING_TIME.min(left / 2)));
-        self.rights = RightsWatch::default();
+        self.permissions = PermissionsWatch::default();
         self.caller = Some(caller);
     }
 
@@ -121,8 +121,8 @@ impl SocketAccess {
     ///
     /// # Errors
     /// 401 `unauthenticated` if the credential has ended.
-    pub(super) fn poll_rights(&mut self, context: &mut Context<'_>) -> Result<bool, ApiError> {
-        let Some(caller) = self.caller.as_ref().filter(|caller| self.rights.is_due(caller, context)) else {
+    pub(super) fn poll_permissions(&mut self, context: &mut Context<'_>) -> Result<bool, ApiError> {
+        let Some(caller) = self.caller.as_ref().filter(|caller| self.permissions.is_due(caller, context)) else {
             return Ok(false);
         };
         caller.check_credential()?;

@@ -6,11 +6,12 @@
 //! | [`requests`] | the frames of clients |
 //! | [`protocol`] | the rules of the protocol and the credit, without I/O |
 //! | [`subscribe`], [`produce`], [`transact`], [`work`] | carrying out requests |
-//! | [`transaction_frames`], [`turns`] | the frames of transactions; their order, and their effect on members |
+//! | [`transaction_frames`], [`frame_queue`] | the frames of transactions; their order, and their effect on members |
 //! | [`access`] | the caller: its credential, its quota, its refusals |
 //! | [`task`] | the loop |
 
 mod access;
+mod frame_queue;
 mod produce;
 mod protocol;
 pub mod requests;
@@ -18,6 +19,5 @@ mod subscribe;
 pub(crate) mod task;
 mod transact;
 pub mod transaction_frames;
-mod turns;
 pub(crate) mod wire;
 pub mod work;

@@ -19,14 +19,14 @@ use tidegate_types::ErrorCode;
 use tokio::time::{Instant, Sleep, sleep};
 
 use super::access::SocketAccess;
+use super::frame_queue::{FrameQueue, FrameResult, MemberMove};
 use super::produce::{self, Produced, Producing};
 use super::protocol::{Flow, IN_FLIGHT_MAX, ProtocolState, Refusal, SUBSCRIPTIONS_MAX, SocketSubscription};
 use super::requests::{AckFrame, HelloFrame, Request, SeekFrame, invalid_frame};
 use super::subscribe::SocketSettings;
-use super::transact::{Change, Transacted};
-use super::turns::{Answered, MemberMove, Turns};
+use super::transact::{Change, FrameOutput};
 use super::wire::{Received, SocketEnd, Wire};
-use super::work::{Worked, Worker, Working};
+use super::work::{WorkFuture, WorkResult, Worker};
 use crate::error::ApiError;
 use crate::live::cache::{LiveCache, admit_message};
 use crate::live::feed::{Effect, Feed};
@@ -53,10 +53,10 @@ struct Task {
     id: String,
     protocol: ProtocolState<Box<Feed>>,
     producing: FuturesUnordered<Producing>,
-    working: FuturesUnordered<Working>,
+    working: FuturesUnordered<WorkFuture>,
     /// No quota holds these back, or their leases would end.
-    settling: FuturesUnordered<Working>,
-    turns: Turns,
+    settling: FuturesUnordered<WorkFuture>,
+    frame_queue: FrameQueue,
     /// The end of the time for `hello`, then the next ping.
     timer: Pin<Box<Sleep>>,
     /// Counts the messages that are being written.
@@ -82,7 +82,7 @@ pub(crate) async fn serve(
     let producing = FuturesUnordered::new();
     let working = FuturesUnordered::new();
     let settling = FuturesUnordered::new();
-    let turns = Turns::default();
+    let frame_queue = FrameQueue::default();
     let mut task = Task {
         wire,
         settings,
@@ -93,7 +93,7 @@ pub(crate) async fn serve(
         producing,
         working,
         settling,
-        turns,
+        frame_queue,
         timer,
         sending: None,
     };
@@ -107,13 +107,13 @@ impl Task {
     async fn run(&mut self) -> Result<Infallible, SocketEnd> {
         let gateway = self.gateway.clone();
         let mut draining = pin!(gateway.until_draining());
-        let mut unconfirmed = pin!(gateway.until_unconfirmed());
+        let mut lease_expired = pin!(gateway.until_lease_expires());
         loop {
             let mut messages = 0;
             while let Some(received) = poll_fn(|context| match draining.as_mut().poll(context) {
                 Poll::Ready(()) => Poll::Ready(Err(SocketEnd::DRAINING)),
-                Poll::Pending if unconfirmed.as_mut().poll(context).is_ready() => {
-                    Poll::Ready(Err(SocketEnd::UNCONFIRMED))
+                Poll::Pending if lease_expired.as_mut().poll(context).is_ready() => {
+                    Poll::Ready(Err(SocketEnd::LEASE_EXPIRED))
                 }
                 Poll::Pending => self.poll_round(context, messages),
             })
@@ -160,7 +160,7 @@ impl Task {
             self.answer_produce(produced);
         }
         while self.wire.has_room()
-            && let Poll::Ready(Some(answered)) = self.turns.poll_next(context, &self.settings, &mut self.protocol)
+            && let Poll::Ready(Some(answered)) = self.frame_queue.poll_next(context, &self.settings, &mut self.protocol)
         {
             self.answer_transaction(answered);
         }
@@ -182,14 +182,14 @@ impl Task {
 
     /// Ends the socket with its credential, and each subscription with its right.
     fn poll_access(&mut self, context: &mut Context<'_>) -> Result<(), SocketEnd> {
-        let is_due = self.access.poll_rights(context).map_err(|error| self.violation(None, &error))?;
+        let is_due = self.access.poll_permissions(context).map_err(|error| self.violation(None, &error))?;
         while is_due
             && let Some((place, error)) = self
                 .protocol
                 .subscriptions
                 .iter()
                 .enumerate()
-                .find_map(|(n, it)| Some((n, it.feed.check_rights().err()?)))
+                .find_map(|(n, it)| Some((n, it.feed.check_permissions().err()?)))
         {
             let Some(subscription) = self.protocol.subscriptions.remove(place) else { break };
             self.end_subscription(subscription, &error)?;
@@ -256,7 +256,7 @@ impl Task {
         self.send_error(None, Some(subscription.number), error);
         match error.code() {
             _ if !self.protocol.subscriptions.is_empty() || !self.producing.is_empty() => Ok(()),
-            _ if !self.working.is_empty() || !self.settling.is_empty() || !self.turns.is_idle() => Ok(()),
+            _ if !self.working.is_empty() || !self.settling.is_empty() || !self.frame_queue.is_idle() => Ok(()),
             code @ ErrorCode::Unauthenticated => Err(SocketEnd::Close(4401, code)),
             code @ ErrorCode::Forbidden => Err(SocketEnd::Close(4403, code)),
             code @ ErrorCode::FencedMemberEpoch => Err(SocketEnd::Close(4409, code)),
@@ -332,7 +332,7 @@ impl Task {
         bytes: usize,
         later: &mut Vec<Request>,
     ) -> Result<(), Refusal> {
-        self.gateway.confirm().await.map_err(|error| Refusal::Violation(error.into()))?;
+        self.gateway.check_lease().await.map_err(|error| Refusal::Violation(error.into()))?;
         self.protocol.admit(&request)?;
         self.admit(&request, bytes)?;
         let id = request.id();
@@ -366,7 +366,7 @@ impl Task {
             Request::Transaction(request) => {
                 self.access.admit(request.kind(), bytes)?;
                 let memory = self.settings.state.gateway()?.request_memory().admit(bytes).map_err(ApiError::from)?;
-                self.turns.push(request, moved.cloned(), memory);
+                self.frame_queue.push(request, moved.cloned(), memory);
                 self.protocol.in_flight.extend(id);
             }
             Request::Produce(frame, batches) => {
@@ -413,7 +413,7 @@ impl Task {
     }
 
     fn ack(&mut self, frame: AckFrame) -> Result<(), ApiError> {
-        self.turns.check_ack(frame.sub)?;
+        self.frame_queue.check_ack(frame.sub)?;
         let Some(member) = self.protocol.get(frame.sub)?.feed.member() else {
             let detail = "only the member of a group commits; others keep their cursor";
             return Err(ApiError::invalid("/sub", "not-a-member", detail));
@@ -457,7 +457,7 @@ impl Task {
         }
     }
 
-    fn answer_worker(&mut self, Worked { id, result }: Worked) {
+    fn answer_worker(&mut self, WorkResult { id, result }: WorkResult) {
         self.protocol.in_flight.remove(&id);
         match result {
             Ok(messages) => messages.iter().for_each(|message| self.wire.queue(message, self.settings.is_binary)),
@@ -465,10 +465,10 @@ impl Task {
         }
     }
 
-    fn answer_transaction(&mut self, Answered { id, result }: Answered) {
+    fn answer_transaction(&mut self, FrameResult { id, result }: FrameResult) {
         self.protocol.in_flight.remove(&id);
         match result {
-            Ok(Transacted { frames, change }) => {
+            Ok(FrameOutput { frames, change }) => {
                 if let Change::Aborted { id, is_audited: true } = change {
                     self.access.audit_abort(&self.gateway, &self.id, id);
                 }
@@ -480,22 +480,22 @@ impl Task {
 
     /// Lets the running frame finish, because it may begin a transaction. Then aborts the open ones.
     async fn end_transactions(&mut self) {
-        for answered in self.turns.close(&self.settings, &mut self.protocol).await {
+        for answered in self.frame_queue.close(&self.settings, &mut self.protocol).await {
             self.answer_transaction(answered);
         }
         if let Ok(caller) = self.settings.state.gateway_of_admitted() {
-            std::mem::take(&mut self.turns).abort_open(caller).await;
+            std::mem::take(&mut self.frame_queue).abort_open(caller).await;
         }
     }
 
     /// Ends the subscriptions and closes the socket. A stopping node first answers the records that it has queued.
     async fn finish(mut self, end: SocketEnd) {
         // Without its standing the node reaches no coordinator. The client commits through another node.
-        if end != SocketEnd::UNCONFIRMED {
+        if end != SocketEnd::LEASE_EXPIRED {
             self.end_transactions().await;
         }
         while let Some(number) =
-            self.protocol.subscriptions.front().map(|it| it.number).filter(|_| end != SocketEnd::UNCONFIRMED)
+            self.protocol.subscriptions.front().map(|it| it.number).filter(|_| end != SocketEnd::LEASE_EXPIRED)
         {
             // An acknowledgement with an id has got the error.
             let _ = self.unsubscribe(number, false).await;

@@ -4,8 +4,8 @@ use tidegate_cluster::{Acks, BegunTransaction, Gateway, Work};
 use tidegate_types::TransactionId;
 
 use super::transaction_frames::{
-    AbortedFrame, BeginFrame, BegunFrame, CommittedFrame, ExecuteFrame, StepFrame, SteppedFrame, TransactionAnswer,
-    TransactionRequest,
+    AbortedFrame, BeginFrame, BegunFrame, CommittedFrame, ExecuteFrame, StepFrame, SteppedFrame, TransactionRequest,
+    TransactionResponse,
 };
 use crate::error::ApiError;
 use crate::produce::idempotency_headers::frame_identity;
@@ -21,8 +21,8 @@ const ENVELOPE_BYTES: usize = 256;
 const PART_BYTES: usize = 32;
 
 /// A frame that has succeeded.
-pub(super) struct Transacted {
-    pub(super) frames: Vec<TransactionAnswer>,
+pub(super) struct FrameOutput {
+    pub(super) frames: Vec<TransactionResponse>,
     pub(super) change: Change,
 }
 
@@ -48,7 +48,7 @@ pub(super) struct Transactor {
 impl Transactor {
     /// # Errors
     /// As over HTTP.
-    pub(super) async fn run(self, request: TransactionRequest) -> Result<Transacted, ApiError> {
+    pub(super) async fn run(self, request: TransactionRequest) -> Result<FrameOutput, ApiError> {
         match request {
             TransactionRequest::Execute(frame) => self.execute(frame).await,
             TransactionRequest::Begin(frame) => self.begin(frame).await,
@@ -56,7 +56,7 @@ impl Transactor {
             TransactionRequest::Commit(frame) => {
                 let id = read_transaction_id(&frame.transaction_id)?;
                 let answer = committed(&self.gateway.commit_transaction(id, frame.steps).await?);
-                Ok(Transacted { frames: self.committed(frame.id, answer, false), change: Change::Committed(id) })
+                Ok(FrameOutput { frames: self.committed(frame.id, answer, false), change: Change::Committed(id) })
             }
             TransactionRequest::Abort(frame) => {
                 let transaction_id = frame.transaction_id;
@@ -65,12 +65,12 @@ impl Transactor {
 
                 let answer = AbortedFrame { id: frame.id, transaction_id, state: "aborted", reason: reason.as_str() };
                 let change = Change::Aborted { id, is_audited: is_audited_abort(&self.gateway, reason) };
-                Ok(Transacted { frames: vec![TransactionAnswer::Aborted(answer)], change })
+                Ok(FrameOutput { frames: vec![TransactionResponse::Aborted(answer)], change })
             }
         }
     }
 
-    async fn execute(&self, frame: ExecuteFrame) -> Result<Transacted, ApiError> {
+    async fn execute(&self, frame: ExecuteFrame) -> Result<FrameOutput, ApiError> {
         let ExecuteFrame {
             id, produce, group, queue, timeout_ms, transactional_id, epoch, idempotency_key: key, ..
         } = frame;
@@ -79,26 +79,26 @@ impl Transactor {
 
         let begin = BeginTransaction { timeout_ms, transactional_id, epoch };
         let done = step.execute(&self.gateway, begin, key.as_deref()).await?;
-        Ok(Transacted { frames: self.committed(id, done.answer, done.is_replay), change: Change::Executed })
+        Ok(FrameOutput { frames: self.committed(id, done.answer, done.is_replay), change: Change::Executed })
     }
 
-    async fn begin(&self, frame: BeginFrame) -> Result<Transacted, ApiError> {
+    async fn begin(&self, frame: BeginFrame) -> Result<FrameOutput, ApiError> {
         let BeginFrame { id, timeout_ms, transactional_id, epoch, .. } = frame;
         let options = read_options(&BeginTransaction { timeout_ms, transactional_id, epoch })?;
         let begun = self.gateway.begin_transaction(options).await?;
 
         let answer = BegunFrame { id, transaction_id: begun.id.to_string(), expires_at: begun.expires_at.millis() };
-        Ok(Transacted { frames: vec![TransactionAnswer::Begun(answer)], change: Change::Begun(begun) })
+        Ok(FrameOutput { frames: vec![TransactionResponse::Begun(answer)], change: Change::Begun(begun) })
     }
 
-    async fn step(&self, frame: StepFrame) -> Result<Transacted, ApiError> {
+    async fn step(&self, frame: StepFrame) -> Result<FrameOutput, ApiError> {
         let id = read_transaction_id(&frame.transaction_id)?;
         let step =
             self.read(WriteStep { produce: frame.produce, group: frame.group, queue: frame.queue }, true).await?;
         let parts = step.write(&self.gateway, id, frame.step).await?;
 
-        let stepped = |produced, more| TransactionAnswer::Stepped(SteppedFrame { id: frame.id, produced, more });
-        Ok(Transacted { frames: self.divide(parts, stepped), change: Change::Stepped(id) })
+        let stepped = |produced, more| TransactionResponse::Stepped(SteppedFrame { id: frame.id, produced, more });
+        Ok(FrameOutput { frames: self.divide(parts, stepped), change: Change::Stepped(id) })
     }
 
     async fn read(&self, step: WriteStep, is_repeatable: bool) -> Result<ReadStep, ApiError> {
@@ -108,12 +108,12 @@ impl Transactor {
         self.gateway.compute(Work::Bytes(self.bytes), read).await?
     }
 
-    fn committed(&self, id: u64, answer: TransactionCommitted, duplicate: bool) -> Vec<TransactionAnswer> {
+    fn committed(&self, id: u64, answer: TransactionCommitted, duplicate: bool) -> Vec<TransactionResponse> {
         let TransactionCommitted { transaction_id, state, visible, durability, produced } = answer;
         self.divide(produced, |produced, more| {
             let transaction_id = transaction_id.clone();
             let frame = CommittedFrame { id, transaction_id, state, visible, durability, produced, more, duplicate };
-            TransactionAnswer::Committed(frame)
+            TransactionResponse::Committed(frame)
         })
     }
 

@@ -34,7 +34,7 @@ impl TransactionRequest {
 
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
-pub(super) enum TransactionAnswer {
+pub(super) enum TransactionResponse {
     Begun(BegunFrame),
     Stepped(SteppedFrame),
     Committed(CommittedFrame),

@@ -57,7 +57,7 @@ pub(super) enum SocketEnd {
 impl SocketEnd {
     pub(super) const DRAINING: Self = Self::Close(1012, ErrorCode::Draining);
     pub(super) const OVERLOADED: Self = Self::Close(1013, ErrorCode::Overloaded);
-    pub(super) const UNCONFIRMED: Self = Self::Close(1013, ErrorCode::NodeUnconfirmed);
+    pub(super) const LEASE_EXPIRED: Self = Self::Close(1013, ErrorCode::NodeLeaseExpired);
     pub(super) const SLOW: Self = Self::Close(4408, ErrorCode::RequestTimeout);
 }
 

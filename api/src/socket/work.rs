@@ -14,8 +14,8 @@ use crate::records::write_jobs::{DeliveryFields, JobWriter, further_fields};
 use crate::records::write_json::ValueFormat;
 use crate::request::{read_queue_name, require_range};
 use crate::schemas::work::{
-    Echo, ExtendItem, NackItem, QueuedRecord, Receive, RejectItem, VerdictResult, with_receive_fields,
-    with_verdict_fields,
+    AckResult, EchoedReceipts, ExtendItem, NackItem, QueuedRecord, Receive, RejectItem, with_ack_fields,
+    with_receive_fields,
 };
 use crate::state::ApiState;
 
@@ -42,7 +42,7 @@ with_receive_fields! {
     }
 }
 
-with_verdict_fields! {
+with_ack_fields! {
     /// Takes verdicts, as `settleRecords`. The answer is `settled`. A frame has one verdict for each 192 bytes of
     /// `max_message_bytes`: by default 169.
     #[derive(Debug, Deserialize, ToSchema)]
@@ -71,7 +71,7 @@ pub struct JobsFrame {
     /// The length of their lease, in ms.
     lease_ms: u32,
     /// In the first part: one for each receipt of `ack`.
-    results: Vec<VerdictResult>,
+    results: Vec<AckResult>,
     /// Whether another part follows.
     more: bool,
 }
@@ -84,13 +84,13 @@ pub struct SettledFrame {
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     id: u64,
     /// One for each verdict, in the order in which they were taken.
-    results: Vec<VerdictResult>,
+    results: Vec<AckResult>,
 }
 
 /// A request that waits for its queue.
-pub(super) type Working = BoxFuture<'static, Worked>;
+pub(super) type WorkFuture = BoxFuture<'static, WorkResult>;
 
-pub(super) struct Worked {
+pub(super) struct WorkResult {
     pub(super) id: u64,
     /// The messages of the answer.
     pub(super) result: Result<Vec<Vec<u8>>, ApiError>,
@@ -117,33 +117,33 @@ impl Worker {
         Ok(Self { _memory: gateway.response_memory().admit(bytes)?, gateway, is_binary, max_message_bytes })
     }
 
-    pub(super) fn settle(self, mut frame: SettleFrame) -> Result<Working, ApiError> {
+    pub(super) fn settle(self, mut frame: SettleFrame) -> Result<WorkFuture, ApiError> {
         let name = read_queue_name(&frame.queue)?;
-        let verdicts = frame.take_verdicts();
-        self.check_results(verdicts.len())?;
+        let acks = frame.take_acks();
+        self.check_results(acks.len())?;
 
         let id = frame.id;
         let answer = async move {
-            let echo = Echo::of(&verdicts);
-            let results = echo.results(&self.gateway.settle(&name, verdicts).await?);
+            let echo = EchoedReceipts::of(&acks);
+            let results = echo.results(&self.gateway.settle(&name, acks).await?);
             Ok(vec![frames::encode(&SettledFrame { id, results }, self.is_binary)])
         };
-        Ok(answer.map(move |result| Worked { id, result }).boxed())
+        Ok(answer.map(move |result| WorkResult { id, result }).boxed())
     }
 
-    pub(super) fn receive(self, state: &ApiState, mut frame: ReceiveFrame) -> Result<Working, ApiError> {
+    pub(super) fn receive(self, state: &ApiState, mut frame: ReceiveFrame) -> Result<WorkFuture, ApiError> {
         let name = read_queue_name(&frame.queue)?;
         let key = match frame_identity(frame.idempotency_key.take(), None, Acks::All)? {
             RequestIdentity::Key(key) => Some(key),
             _ => None,
         };
-        let Receive { request, verdicts, format } = frame.take_receive().check(key, state.limits(), '/')?;
-        self.check_results(verdicts.len())?;
+        let Receive { request, acks, format } = frame.take_receive().check(key, state.limits(), '/')?;
+        self.check_results(acks.len())?;
 
         let id = frame.id;
         let answer = async move {
-            let echo = Echo::of(&verdicts);
-            let received = self.gateway.receive(&name, &request, verdicts).await?;
+            let echo = EchoedReceipts::of(&acks);
+            let received = self.gateway.receive(&name, &request, acks).await?;
             let gateway = self.gateway.clone();
             let work = Work::Bytes(received.memory.amount());
             let unsent = gateway.unsent(&received, &request);
@@ -151,15 +151,21 @@ impl Worker {
             unsent.keep();
             Ok(messages)
         };
-        Ok(answer.map(move |result| Worked { id, result }).boxed())
+        Ok(answer.map(move |result| WorkResult { id, result }).boxed())
     }
 
     /// The results of all verdicts have to fit into one message.
-    fn check_results(&self, verdicts: usize) -> Result<(), ApiError> {
-        require_range("/ack", verdicts, 0, (self.max_message_bytes - ENVELOPE_BYTES) / RESULT_BYTES)
+    fn check_results(&self, acks: usize) -> Result<(), ApiError> {
+        require_range("/ack", acks, 0, (self.max_message_bytes - ENVELOPE_BYTES) / RESULT_BYTES)
     }
 
-    fn messages(&self, id: u64, received: &Received, echo: Echo, format: ValueFormat) -> Result<Vec<Vec<u8>>, Error> {
+    fn messages(
+        &self,
+        id: u64,
+        received: &Received,
+        echo: EchoedReceipts,
+        format: ValueFormat,
+    ) -> Result<Vec<Vec<u8>>, Error> {
         let room = self.max_message_bytes - ENVELOPE_BYTES;
         let mut results = echo.results(&received.outcomes);
         let mut message = |records: &[u8], more| {

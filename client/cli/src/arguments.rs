@@ -15,7 +15,7 @@ use tidegate_transfer::terminal::output::{Format, Output};
 
 use crate::invocation::access::Access;
 use crate::invocation::contexts_file;
-use crate::invocation::{GivenAccess, Invocation, Named, ServerChoice};
+use crate::invocation::{AccessOverrides, Invocation, ServerChoice, SourcedValue};
 use crate::security::{acl, login, producer, quota, token, user};
 use crate::{backup, bench, cluster, completion, consume, context, find, group, manual, node, produce, tail, topic};
 
@@ -170,7 +170,7 @@ pub(crate) enum Command<L: Subcommand> {
     /// List partitions, and move their leaders and replicas
     #[command(subcommand)]
     #[command(
-        after_help = "Examples:\n  tidegate partition list orders\n  tidegate partition move plan orders --raise 3"
+        after_help = "Examples:\n  tidegate partition list orders\n  tidegate partition move plan orders --min-replicas 3"
     )]
     Partition(crate::partition::PartitionCommand),
     /// Manage contexts: names for servers
@@ -285,18 +285,19 @@ fn target(common: &Common, matches: &ArgMatches) -> Result<ServerChoice, &'stati
         (Some(_), Some(_)) if by_flag("server") && by_flag("context") => {
             Err("--server and --context cannot be used together")
         }
-        (_, Some(context)) if by_flag("context") => Ok(ServerChoice::Context(Named::by("--context", context))),
-        (Some(url), _) => {
-            Ok(ServerChoice::Server(Named::by(if by_flag("server") { "--server" } else { "TIDEGATE_SERVER" }, url)))
-        }
-        (None, Some(context)) => Ok(ServerChoice::Context(Named::by("TIDEGATE_CONTEXT", context))),
+        (_, Some(context)) if by_flag("context") => Ok(ServerChoice::Context(SourcedValue::by("--context", context))),
+        (Some(url), _) => Ok(ServerChoice::Server(SourcedValue::by(
+            if by_flag("server") { "--server" } else { "TIDEGATE_SERVER" },
+            url,
+        ))),
+        (None, Some(context)) => Ok(ServerChoice::Context(SourcedValue::by("TIDEGATE_CONTEXT", context))),
         (None, None) => Ok(ServerChoice::Default),
     }
 }
 
 /// Reads the headers and certificates that flags and variables name. Variables count only for the server that the
 /// environment names, if it names one.
-fn given_access(common: &Common, matches: &ArgMatches, target: &ServerChoice) -> Result<GivenAccess, String> {
+fn given_access(common: &Common, matches: &ArgMatches, target: &ServerChoice) -> Result<AccessOverrides, String> {
     let by_flag = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
     let access = |headers: &[String], counts: &dyn Fn(&str) -> bool| {
         let token = common.token.as_ref().filter(|_| counts("token")).map(Secret::expose);
@@ -308,7 +309,7 @@ fn given_access(common: &Common, matches: &ArgMatches, target: &ServerChoice) ->
     // The environment's key belongs to the environment's certificate.
     let by_variable =
         |id: &str| !(by_flag(id) || (id == "cert_key" && by_flag("cert")) || target.is_foreign_to_environment());
-    Ok(GivenAccess { flags: access(&headers, &by_flag)?, variables: access(&[], &by_variable)? })
+    Ok(AccessOverrides { flags: access(&headers, &by_flag)?, variables: access(&[], &by_variable)? })
 }
 
 /// Whether colours are allowed. Each stream is also checked for a terminal.

@@ -124,13 +124,13 @@ fn list(output: &Output) -> Result<(), Failure> {
     output.list(
         &items,
         |item| item["name"].as_str().unwrap_or_default().to_owned(),
-        |look| {
+        |style| {
             if items.is_empty() {
                 return String::new();
             }
             let row = |(name, Destination { server, access }): (&str, Destination)| {
                 let mut row = vec![if current == Some(name) { "*" } else { "" }.into(), name.into(), server.into()];
-                if look.wide {
+                if style.wide {
                     let ca = access.ca.as_ref().map(|path| path.display().to_string());
                     row.extend(
                         [access.header_names(), ca.unwrap_or_default()]
@@ -140,7 +140,7 @@ fn list(output: &Output) -> Result<(), Failure> {
                 row
             };
             let columns = ["", "NAME", "SERVER", "HEADERS", "CA"];
-            styled_table(look, &columns[..if look.wide { 5 } else { 3 }], contexts.iter().map(row))
+            styled_table(style, &columns[..if style.wide { 5 } else { 3 }], contexts.iter().map(row))
         },
     )
 }

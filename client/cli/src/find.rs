@@ -11,7 +11,7 @@ use tidegate_transfer::failure::Failure;
 use tidegate_transfer::record::parse_some_records;
 use tidegate_transfer::record::position::PositionArgument;
 use tidegate_transfer::record::read::{Event, ReadOptions, Reader, known, spans};
-use tidegate_transfer::record::show::{Show, record_format};
+use tidegate_transfer::record::show::{RecordOutput, record_format};
 use tidegate_transfer::record::span::Range;
 use tidegate_transfer::record::template::Template;
 use tidegate_transfer::syntax::time::took;
@@ -74,7 +74,7 @@ pub(crate) fn run(arguments: &Arguments, invocation: &Invocation) -> Result<(), 
         (_, Some(base64)) => BASE64.decode(base64).map_err(|_| Failure::Usage(no_base64(base64)))?,
         (text, None) => text.clone().unwrap_or_default().into_bytes(),
     };
-    let mut show = Show::new(record_format(&invocation.output, arguments.format.as_ref())?, &arguments.topic);
+    let mut show = RecordOutput::new(record_format(&invocation.output, arguments.format.as_ref())?, &arguments.topic);
     invocation.block_on_to_end(async {
         let result = tokio::select! {
             result = find(arguments, key.into(), invocation, &mut show) => result,
@@ -90,7 +90,12 @@ fn no_base64(text: &str) -> String {
     )
 }
 
-async fn find(arguments: &Arguments, key: Bytes, invocation: &Invocation, show: &mut Show<'_>) -> Result<(), Failure> {
+async fn find(
+    arguments: &Arguments,
+    key: Bytes,
+    invocation: &Invocation,
+    show: &mut RecordOutput<'_>,
+) -> Result<(), Failure> {
     let started = Instant::now();
     let client = invocation.client()?;
     let topic = invocation.watched(client.describe_topic(&arguments.topic)).await?;

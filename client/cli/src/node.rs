@@ -50,7 +50,7 @@ pub(crate) fn run(command: &NodeCommand, invocation: &Invocation) -> Result<(), 
         match *command {
             NodeCommand::List => {
                 let nodes = invocation.watched(invocation.read_client()?.list_nodes()).await?;
-                output.list(&nodes, |node| node.node_id.to_string(), |look| nodes_table(look, &nodes))
+                output.list(&nodes, |node| node.node_id.to_string(), |style| nodes_table(style, &nodes))
             }
             NodeCommand::Decommission { ref leaving, ref arguments } => {
                 rebalance::run(arguments, leaving, invocation).await

@@ -1,15 +1,15 @@
 //! The table of nodes.
 
 use tidegate_client::NodeDescription;
-use tidegate_transfer::terminal::output::{CellColor, Field, Look, styled_table};
+use tidegate_transfer::terminal::output::{CellColor, Field, OutputStyle, styled_table};
 
 /// One row for each node.
-pub(crate) fn nodes_table(look: Look, nodes: &[NodeDescription]) -> String {
+pub(crate) fn nodes_table(style: OutputStyle, nodes: &[NodeDescription]) -> String {
     let row = |node: &NodeDescription| {
         let state =
             Field::new(if node.state == "online" { CellColor::Good } else { CellColor::Bad }, node.state.as_str());
         let mut row = vec![Field::number(node.node_id), state, node.client_address.as_str().into()];
-        if look.wide {
+        if style.wide {
             row.extend(
                 [&node.peer_address, &node.kafka_address, &node.rack]
                     .map(|text| Field::from(text.as_deref().unwrap_or("-"))),
@@ -20,8 +20,8 @@ pub(crate) fn nodes_table(look: Look, nodes: &[NodeDescription]) -> String {
     };
     let wide = ["NODE", "STATE", "ADDRESS", "PEER ADDRESS", "KAFKA ADDRESS", "RACK", "LEADERS", "REPLICAS", "ROLES"];
     styled_table(
-        look,
-        if look.wide { &wide } else { &["NODE", "STATE", "ADDRESS", "LEADERS", "REPLICAS", "ROLES"] },
+        style,
+        if style.wide { &wide } else { &["NODE", "STATE", "ADDRESS", "LEADERS", "REPLICAS", "ROLES"] },
         nodes.iter().map(row),
     )
 }

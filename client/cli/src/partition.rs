@@ -7,7 +7,7 @@ use clap_complete::ArgValueCompleter;
 use serde::Serialize;
 use tidegate_client::{Client, MoveGoal, MovePlan, PartitionDescription, PlannedMove, Reassignment};
 use tidegate_transfer::failure::Failure;
-use tidegate_transfer::terminal::output::{Field, Look, Output, styled_table};
+use tidegate_transfer::terminal::output::{Field, Output, OutputStyle, styled_table};
 use tidegate_transfer::terminal::screen::visible;
 use tidegate_types::{ErrorCode, TopicName};
 
@@ -68,7 +68,7 @@ pub(crate) enum PartitionCommand {
 pub(crate) enum MoveCommand {
     /// Plan the moves that spread topics over nodes and racks; changes nothing
     #[command(
-        after_help = "Examples:\n  tidegate partition move plan orders --raise 3\n  tidegate partition move plan --nodes 1,2,4 -o json"
+        after_help = "Examples:\n  tidegate partition move plan orders --min-replicas 3\n  tidegate partition move plan --nodes 1,2,4 -o json"
     )]
     Plan {
         /// The topics [default: all, internal ones included]
@@ -78,8 +78,8 @@ pub(crate) enum MoveCommand {
         #[arg(long, value_name = "IDS", value_delimiter = ',')]
         nodes: Vec<u64>,
         /// Give each partition at least this number of replicas
-        #[arg(long, value_name = "REPLICAS")]
-        raise: Option<u8>,
+        #[arg(long, value_name = "N")]
+        min_replicas: Option<u8>,
     },
     /// Begin the moves of a plan
     #[command(after_help = "Examples:\n  tidegate partition move apply plan.json --throttle 10MiB --wait")]
@@ -123,7 +123,7 @@ pub(crate) fn run(command: &PartitionCommand, invocation: &Invocation) -> Result
                 output.list(
                     &listed,
                     |it| format!("{}-{}", it.topic, it.of.partition),
-                    |look| partitions_table(look, &listed),
+                    |style| partitions_table(style, &listed),
                 )
             }
             PartitionCommand::Elect { topic, partition, unclean } => {
@@ -136,17 +136,17 @@ pub(crate) fn run(command: &PartitionCommand, invocation: &Invocation) -> Result
                         ids(&it.leader),
                     ]
                 });
-                let table = |look| styled_table(look, &["TOPIC", "PARTITION", "RESULT", "LEADER"], rows);
+                let table = |style| styled_table(style, &["TOPIC", "PARTITION", "RESULT", "LEADER"], rows);
                 output.list(&results, |it| format!("{}-{}", it.topic, it.partition), table)
             }
             PartitionCommand::Transfer { topic, partition, node } => {
                 transfer(&client, topic, *partition, *node, output).await
             }
-            PartitionCommand::Move(MoveCommand::Plan { topics, nodes, raise }) => {
+            PartitionCommand::Move(MoveCommand::Plan { topics, nodes, min_replicas }) => {
                 let goal = MoveGoal {
                     topics: (!topics.is_empty()).then(|| topics.clone()),
                     nodes: (!nodes.is_empty()).then(|| nodes.clone()),
-                    min_replication_factor: raise.filter(|replicas| *replicas > 0).map(u16::from),
+                    min_replication_factor: min_replicas.filter(|replicas| *replicas > 0).map(u16::from),
                 };
                 show_plan(&client, &goal, output).await
             }
@@ -220,11 +220,11 @@ async fn show_plan(client: &Client, goal: &MoveGoal, output: &Output) -> Result<
     let plan: MovePlan = moves.iter().cloned().collect();
     let rows =
         moves.iter().map(|it| vec![it.topic.as_str().into(), Field::number(it.partition), ids(&it.from), ids(&it.to)]);
-    output.result(&plan, |look| {
+    output.result(&plan, |style| {
         if moves.is_empty() {
             "nothing to move".to_owned()
         } else {
-            styled_table(look, &["TOPIC", "PARTITION", "FROM", "TO"], rows)
+            styled_table(style, &["TOPIC", "PARTITION", "FROM", "TO"], rows)
         }
     })
 }
@@ -271,11 +271,11 @@ fn show_moves(moves: &[Reassignment], output: &Output) -> Result<(), Failure> {
             .collect()
     };
     let table =
-        |look| styled_table(look, &["ID", "STATE", "PARTITIONS", "MOVING", "WAITS FOR NODES"], moves.iter().map(row));
+        |style| styled_table(style, &["ID", "STATE", "PARTITIONS", "MOVING", "WAITS FOR NODES"], moves.iter().map(row));
     output.list(moves, |it| it.reassignment_id.to_string(), table)
 }
 
-fn partitions_table(look: Look, listed: &[Listed]) -> String {
+fn partitions_table(style: OutputStyle, listed: &[Listed]) -> String {
     let row = |Listed { topic, of }: &Listed| {
         vec![
             topic.as_str().into(),
@@ -285,7 +285,7 @@ fn partitions_table(look: Look, listed: &[Listed]) -> String {
             ids(&of.in_sync_replicas),
         ]
     };
-    styled_table(look, &["TOPIC", "PARTITION", "LEADER", "REPLICAS", "IN SYNC"], listed.iter().map(row))
+    styled_table(style, &["TOPIC", "PARTITION", "LEADER", "REPLICAS", "IN SYNC"], listed.iter().map(row))
 }
 
 fn ids<'n>(nodes: impl IntoIterator<Item = &'n u64>) -> Field {

@@ -151,9 +151,9 @@ pub(crate) async fn run(
     }
 
     let outcome = &rebalance.outcome;
-    invocation.output.result(outcome, |look| {
+    invocation.output.result(outcome, |style| {
         let removed: String = outcome.removed_nodes.iter().map(|node| format!("\nremoved node {node}")).collect();
-        format!("{}{removed}\n\n{}", outcome.summary(), nodes_table(look, &outcome.nodes))
+        format!("{}{removed}\n\n{}", outcome.summary(), nodes_table(style, &outcome.nodes))
     })
 }
 
@@ -369,5 +369,5 @@ impl Rebalance<'_> {
 }
 
 fn is_temporary(error: &Error) -> bool {
-    error.may_pass() || error.problem().is_some_and(|it| it.known_code() == Some(ErrorCode::ReassignmentInProgress))
+    error.is_transient() || error.problem().is_some_and(|it| it.known_code() == Some(ErrorCode::ReassignmentInProgress))
 }

@@ -8,7 +8,7 @@ use tidegate_transfer::consume::{copy, follow};
 use tidegate_transfer::failure::Failure;
 use tidegate_transfer::record::position::PositionArgument;
 use tidegate_transfer::record::read::{Event, ReadOptions, Reader, known, spans};
-use tidegate_transfer::record::show::{Show, record_format};
+use tidegate_transfer::record::show::{RecordOutput, record_format};
 use tidegate_transfer::record::span::{Range, Span};
 use tidegate_transfer::record::template::Template;
 use tidegate_transfer::record::{parse_partition, parse_records};
@@ -61,7 +61,7 @@ fn parse_lines(text: &str) -> Result<u64, String> {
 }
 
 pub(crate) fn run(arguments: &Arguments, invocation: &Invocation) -> Result<(), Failure> {
-    let mut show = Show::new(record_format(&invocation.output, arguments.format.as_ref())?, &arguments.topic);
+    let mut show = RecordOutput::new(record_format(&invocation.output, arguments.format.as_ref())?, &arguments.topic);
     invocation.block_on_to_end(async {
         let result = tokio::select! {
             result = tail(arguments, invocation, &mut show) => result,
@@ -71,7 +71,7 @@ pub(crate) fn run(arguments: &Arguments, invocation: &Invocation) -> Result<(), 
     })
 }
 
-async fn tail(arguments: &Arguments, invocation: &Invocation, show: &mut Show<'_>) -> Result<(), Failure> {
+async fn tail(arguments: &Arguments, invocation: &Invocation, show: &mut RecordOutput<'_>) -> Result<(), Failure> {
     let client = invocation.client()?;
     let topic = invocation.watched(client.describe_topic(&arguments.topic)).await?;
     let filter = arguments.filter.clone();

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tidegate_client::{TransactionDescription, TransactionPartition};
 use tidegate_transfer::failure::Failure;
 use tidegate_transfer::syntax::time::{shown, took};
-use tidegate_transfer::terminal::output::{Field, Look, styled_table};
+use tidegate_transfer::terminal::output::{Field, OutputStyle, styled_table};
 use tidegate_types::TransactionId;
 
 use crate::invocation::Invocation;
@@ -42,11 +42,11 @@ pub(crate) fn run(command: &TransactionCommand, invocation: &Invocation) -> Resu
         match command {
             TransactionCommand::List { topic } => {
                 let all = invocation.read_client()?.list_transactions(topic.as_deref()).await?;
-                output.list(&all, |it| safe(&it.transaction_id), |look| table(look, &all))
+                output.list(&all, |it| safe(&it.transaction_id), |style| table(style, &all))
             }
             TransactionCommand::Describe { id } => {
                 let transaction = invocation.read_client()?.describe_transaction(&id.to_string()).await?;
-                output.named(&id.to_string(), &transaction, |look| text(look, &transaction))
+                output.named(&id.to_string(), &transaction, |style| text(style, &transaction))
             }
             TransactionCommand::Abort { id } => {
                 let aborted = invocation.client()?.abort_transaction(&id.to_string()).await?;
@@ -56,7 +56,7 @@ pub(crate) fn run(command: &TransactionCommand, invocation: &Invocation) -> Resu
     }))
 }
 
-fn table(look: Look, transactions: &[TransactionDescription]) -> String {
+fn table(style: OutputStyle, transactions: &[TransactionDescription]) -> String {
     let row = |it: &TransactionDescription| {
         vec![
             safe(&it.transaction_id).into(),
@@ -67,10 +67,10 @@ fn table(look: Look, transactions: &[TransactionDescription]) -> String {
             took(Duration::from_millis(it.age_ms)).into(),
         ]
     };
-    styled_table(look, &["TRANSACTION", "STATE", "CALLER", "NAME", "TOPICS", "AGE"], transactions.iter().map(row))
+    styled_table(style, &["TRANSACTION", "STATE", "CALLER", "NAME", "TOPICS", "AGE"], transactions.iter().map(row))
 }
 
-fn text(look: Look, transaction: &TransactionDescription) -> String {
+fn text(style: OutputStyle, transaction: &TransactionDescription) -> String {
     let facts = [
         ("reason", transaction.reason.clone()),
         ("caller", transaction.caller.clone()),
@@ -89,7 +89,11 @@ fn text(look: Look, transaction: &TransactionDescription) -> String {
     };
     if !transaction.partitions.is_empty() {
         lines.push(String::new());
-        lines.push(styled_table(look, &["TOPIC", "PARTITION", "FIRST OFFSET"], transaction.partitions.iter().map(row)));
+        lines.push(styled_table(
+            style,
+            &["TOPIC", "PARTITION", "FIRST OFFSET"],
+            transaction.partitions.iter().map(row),
+        ));
     }
     lines.join("\n")
 }

@@ -54,7 +54,7 @@ pub struct RemovedRecords {
     /// The partition.
     pub partition: u32,
     /// The offset after the last tombstone that compaction has removed.
-    pub tombstone_floor: u64,
+    pub tombstone_horizon: u64,
     /// Records that were deleted before a backup has copied them, ascending.
     pub holes: Vec<HistoryHole>,
 }

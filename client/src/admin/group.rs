@@ -57,7 +57,7 @@ pub struct GroupMember {
     pub instance_id: Option<String>,
     /// Whether the member has left, and its partitions are kept for it.
     #[serde(default)]
-    pub held: bool,
+    pub away: bool,
     /// `classic` or `consumer` for a Kafka client.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kafka_protocol: Option<String>,

@@ -18,7 +18,7 @@ impl Client {
     /// Checks that the node's process answers.
     ///
     /// # Errors
-    /// [`Error::Answer`] if the response does not come from a node; errors of any call.
+    /// [`Error::BadResponse`] if the response does not come from a node; errors of any call.
     pub async fn liveness(&self) -> Result<Liveness, Error> {
         #[derive(Deserialize)]
         struct Report {

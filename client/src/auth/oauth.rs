@@ -143,7 +143,7 @@ mod tests {
         ] {
             let error = parse(status, body.as_bytes()).unwrap_err();
             assert!(error.to_string().contains(words) && !format!("{error:?}").contains("SECRET"), "{error}");
-            assert_eq!(error.may_pass(), is_temporary, "{error}");
+            assert_eq!(error.is_transient(), is_temporary, "{error}");
         }
     }
 

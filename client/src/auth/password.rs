@@ -15,7 +15,7 @@ use crate::transport::call::Call;
 use crate::transport::headers::basic;
 
 #[derive(Deserialize)]
-struct Minted {
+struct TokenResponse {
     token: Secret,
     created_at: i64,
     expires_at: Option<i64>,
@@ -36,7 +36,7 @@ pub(crate) fn source(
         let shared = Arc::clone(&shared);
         async move {
             let (transport, call) = &*shared;
-            let Minted { token, created_at, expires_at } = transport.send(call).await?.json()?;
+            let TokenResponse { token, created_at, expires_at } = transport.send(call).await?.json()?;
             // Both times come from the node, so the client's clock does not matter.
             let lifetime = |end: i64| Duration::from_millis(end.saturating_sub(created_at).try_into().unwrap_or(0));
             Ok(Token { secret: token, expires_in: expires_at.map(lifetime) })

@@ -164,7 +164,7 @@ fn without_token(error: Error) -> Error {
     let problem = error.to_problem();
     Error::Problem(Box::new(Problem {
         detail: format!("the client got no token: {}", problem.detail),
-        retryable: error.may_pass(),
+        retryable: error.is_transient(),
         side_effects: SideEffects::None.as_str().to_owned(),
         ..problem
     }))
@@ -196,7 +196,7 @@ mod tests {
         let (source, calls) = numbered(1);
         for result in join_all((0..20).map(|_| source.token_except(None))).await {
             let error = result.unwrap_err();
-            assert_eq!((error.may_pass(), error.side_effects()), (true, SideEffects::None), "{error}");
+            assert_eq!((error.is_transient(), error.side_effects()), (true, SideEffects::None), "{error}");
         }
         assert_eq!(calls.load(Ordering::SeqCst), 1);
         let token = source.token_except(None).await.unwrap();

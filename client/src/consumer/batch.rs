@@ -24,7 +24,7 @@ pub struct ConsumedBatch {
 
 impl ConsumedBatch {
     /// Decompresses and validates a stored batch. Keeps the records within `offsets`; `None` if there are none.
-    pub(crate) fn unpack(
+    pub(crate) fn decode(
         topic: &Arc<str>,
         partition: u32,
         high_watermark: u64,
@@ -62,13 +62,13 @@ impl ConsumedBatch {
     }
 
     /// The size of the decompressed batch.
-    pub(crate) fn unpacked_bytes(&self) -> usize {
-        self.records.unpacked_bytes()
+    pub(crate) fn decompressed_bytes(&self) -> usize {
+        self.records.decompressed_bytes()
     }
 
     /// The records, borrowed from the batch.
     pub fn iter(&self) -> impl Iterator<Item = tidegate_types::Record<'_>> {
-        // `unpack` has validated all records.
+        // `decode` has validated all records.
         self.records.iter().map_while(Result::ok).filter(|record| self.offsets.contains(&record.offset.get()))
     }
 
@@ -99,8 +99,8 @@ mod tests {
     #[test]
     fn records_come_out_as_they_went_in() {
         for codec in Codec::ALL {
-            let unpack = |offsets| ConsumedBatch::unpack(&"t".into(), 2, 9, &stored(codec), offsets).unwrap();
-            let all = unpack(0..u64::MAX).unwrap().records();
+            let decode = |offsets| ConsumedBatch::decode(&"t".into(), 2, 9, &stored(codec), offsets).unwrap();
+            let all = decode(0..u64::MAX).unwrap().records();
             let shapes: Vec<_> = all
                 .iter()
                 .map(|r| (r.offset, r.timestamp, r.key.clone(), r.value.as_bytes().map(<[u8]>::to_vec)))
@@ -116,9 +116,9 @@ mod tests {
                 (&all[1].value, &all[2].value, &all[3].value),
                 (Value::Tombstone, Value::Json(_), Value::Bytes(_))
             ));
-            let some = unpack(1..3).unwrap();
+            let some = decode(1..3).unwrap();
             assert_eq!((some.len(), some.iter().map(|r| r.offset.get()).collect::<Vec<_>>()), (2, vec![1, 2]));
-            assert!(unpack(4..9).is_none());
+            assert!(decode(4..9).is_none());
         }
     }
 
@@ -128,6 +128,6 @@ mod tests {
         let mut bytes = stored(Codec::None).bytes().to_vec();
         *bytes.last_mut().unwrap() ^= 1;
         let damaged = StoredBatch::parse(&bytes.into()).unwrap();
-        assert!(matches!(ConsumedBatch::unpack(&"t".into(), 0, 9, &damaged, 0..9), Err(BatchError::Crc { .. })));
+        assert!(matches!(ConsumedBatch::decode(&"t".into(), 0, 9, &damaged, 0..9), Err(BatchError::Crc { .. })));
     }
 }

@@ -84,7 +84,7 @@ pub(super) async fn poll_end_offsets(context: Arc<FetcherContext>, end_offsets: 
             match context.client.describe_topic(&topic).await {
                 Ok(described) => end_offsets.set(&topic, Some(&described)),
                 // The last known ends stay until the next poll.
-                Err(error) if error.may_pass() => {
+                Err(error) if error.is_transient() => {
                     context.record_retry(&error);
                     has_failed = true;
                     retry_after = retry_after.max(error.retry_after());

@@ -222,7 +222,7 @@ impl Fetcher {
 
     async fn failed(&mut self, error: Error) {
         let since = *self.failing_since.get_or_insert_with(Instant::now);
-        if error.may_pass() && self.context.config.retry_timeout.is_none_or(|limit| since.elapsed() < limit) {
+        if error.is_transient() && self.context.config.retry_timeout.is_none_or(|limit| since.elapsed() < limit) {
             let config = &self.context.config;
             let wait = backoff(config.retry_backoff, config.retry_backoff_max, self.failures, fastrand::f64());
             self.failures = self.failures.saturating_add(1);
@@ -249,7 +249,7 @@ impl Fetcher {
         &self,
         call: Call,
         wait: Duration,
-        read: impl FnOnce(crate::transport::call::Answer) -> Result<T, Error>,
+        read: impl FnOnce(crate::transport::call::HttpResponse) -> Result<T, Error>,
     ) -> Result<T, Error> {
         self.context.counts.requests.fetch_add(1, Ordering::Relaxed);
         let call = call.within(self.context.config.request_timeout.saturating_add(wait));
@@ -350,7 +350,7 @@ impl Fetcher {
         if end > position {
             let reason =
                 format!("it has no records from offset {position}, although the partition has records up to {end}");
-            return Err(Error::Answer { call: "a fetch of batches".to_owned(), reason });
+            return Err(Error::BadResponse { call: "a fetch of batches".to_owned(), reason });
         }
 
         // The high watermark of a new leader can be below the end. That leader refuses this query.

@@ -23,7 +23,8 @@
 //! - After a temporary error the request is repeated
 //!   ([`ConsumerMetrics::retries`]). Any other error is returned once by [`Consumer::next`], after the records before
 //!   it, and stops its partition until a [`Consumer::seek`].
-//! - No record is skipped. An incomplete or damaged response is [`Error::Answer`], and none of its records is returned.
+//! - No record is skipped. An incomplete or damaged response is [`Error::BadResponse`], and none of its records is
+//!   returned.
 //! - Dropping the consumer cancels its requests.
 //!
 //! A program can store [`Consumer::position`] with its results, and start there the next time.
@@ -181,7 +182,7 @@ impl Consumer {
             let refreshed = tokio::time::timeout_at(deadline, router.refresh(topic, known.as_ref())).await;
             let pause = |error: &Error| self.context.config.retry_backoff.max(error.retry_after());
             match refreshed.unwrap_or(Err(Error::Timeout(self.context.config.request_timeout))) {
-                Err(error) if error.may_pass() && crate::transport::backoff::deadline(pause(&error)) < deadline => {
+                Err(error) if error.is_transient() && crate::transport::backoff::deadline(pause(&error)) < deadline => {
                     tokio::time::sleep(pause(&error)).await;
                 }
                 other => return other,

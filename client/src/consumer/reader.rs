@@ -125,12 +125,12 @@ impl Reader {
         let Some(Buffered::Chunk(chunk)) = self.buffer.front_mut() else { return Ok(None) };
         for stored in chunk.batches.by_ref() {
             let offsets = chunk.position..self.end;
-            let unpack = |stored: StoredBatch| {
+            let decode = |stored: StoredBatch| {
                 let next = stored.header.last_offset().next().get();
-                let batch = ConsumedBatch::unpack(&self.topic, self.partition, chunk.high_watermark, &stored, offsets)?;
+                let batch = ConsumedBatch::decode(&self.topic, self.partition, chunk.high_watermark, &stored, offsets)?;
                 Ok((batch, next))
             };
-            match stored.and_then(unpack) {
+            match stored.and_then(decode) {
                 Ok((Some(batch), next)) => {
                     chunk.position = next.max(chunk.position);
                     self.position = Some(chunk.position.min(self.end));
@@ -139,7 +139,10 @@ impl Reader {
                 Ok((None, _)) => {}
                 Err(error) => {
                     self.stop_fetching();
-                    return Err(Error::Answer { call: "a fetch of batches".to_owned(), reason: error.to_string() });
+                    return Err(Error::BadResponse {
+                        call: "a fetch of batches".to_owned(),
+                        reason: error.to_string(),
+                    });
                 }
             }
         }

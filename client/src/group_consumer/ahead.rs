@@ -7,7 +7,7 @@ use serde_json::Value;
 use tokio::task::JoinHandle;
 
 use crate::client::Client;
-use crate::transport::call::{Answer, Call};
+use crate::transport::call::{Call, HttpResponse};
 
 /// A smaller answer has probably reached the end of its partitions.
 pub(super) const ANSWER_BYTES_MIN: usize = 32 << 10;
@@ -22,7 +22,7 @@ pub(super) struct PollAhead {
 
 /// A call that a task sends once. Dropping it ends the task.
 #[derive(Debug)]
-pub(super) struct BackgroundCall(JoinHandle<Option<Answer>>);
+pub(super) struct BackgroundCall(JoinHandle<Option<HttpResponse>>);
 
 impl BackgroundCall {
     pub(super) fn start(client: &Client, call: Call) -> Self {
@@ -31,7 +31,7 @@ impl BackgroundCall {
     }
 
     /// `None` after any error.
-    pub(super) async fn answer(mut self) -> Option<Answer> {
+    pub(super) async fn answer(mut self) -> Option<HttpResponse> {
         (&mut self.0).await.ok()?
     }
 }

@@ -9,13 +9,13 @@ use tidegate_types::{Encoding, StoredBatches};
 use super::poll::{GroupRecord, PartitionBatches, Polled};
 use crate::consumer::ConsumedBatch;
 use crate::record::Record;
-use crate::transport::call::Answer;
+use crate::transport::call::HttpResponse;
 
 pub(super) const MEDIA_TYPE: &str = "application/vnd.tidegate.polled-batches";
 /// The most bytes that the batches of one poll may have when they are decompressed.
-const UNPACKED_BYTES_MAX: usize = 8 << 20;
+const DECOMPRESSED_BYTES_MAX: usize = 8 << 20;
 
-pub(super) fn are_in(answer: &Answer) -> bool {
+pub(super) fn are_in(answer: &HttpResponse) -> bool {
     answer.headers.get(CONTENT_TYPE).is_some_and(|kind| kind == MEDIA_TYPE)
 }
 
@@ -30,7 +30,7 @@ pub(super) fn split(body: &[u8]) -> Option<(Polled, &[u8])> {
 pub(super) fn read(body: &Bytes) -> Option<Polled> {
     let (mut polled, mut rest) = split(body)?;
 
-    let mut room = UNPACKED_BYTES_MAX;
+    let mut room = DECOMPRESSED_BYTES_MAX;
     for PartitionBatches { topic, partition, from_offset, bytes, value_encoding } in polled.batches.drain(..) {
         let (batches, others) = rest.split_at_checked(bytes)?;
         rest = others;
@@ -46,11 +46,11 @@ pub(super) fn read(body: &Bytes) -> Option<Polled> {
             let offsets = next..position.next_offset;
             next = next.max(stored.header.last_offset().next().get());
             left -= stored.bytes().len();
-            let Some(batch) = ConsumedBatch::unpack(&shared_topic, partition, next, &stored, offsets).ok()? else {
+            let Some(batch) = ConsumedBatch::decode(&shared_topic, partition, next, &stored, offsets).ok()? else {
                 continue;
             };
 
-            room = room.checked_sub(batch.unpacked_bytes())?;
+            room = room.checked_sub(batch.decompressed_bytes())?;
             polled.records.reserve(batch.len());
             for mut record in batch.iter() {
                 record.encoding = record.encoding.or(encoding);

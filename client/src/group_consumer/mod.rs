@@ -32,7 +32,7 @@ use crate::admin::group::GroupOffset;
 use crate::error::Error;
 use crate::fetch::JSON_RECORD_BYTES;
 use crate::transport::backoff::{backoff, deadline};
-use crate::transport::call::{Answer, Call, ResponseLimit};
+use crate::transport::call::{Call, HttpResponse, ResponseLimit};
 
 /// The size of the records of a poll, as JSON or as they are stored.
 const POLL_BYTES: usize = 1 << 20;
@@ -209,7 +209,7 @@ impl GroupConsumer {
     }
 
     /// Starts the poll that follows an answer with many batches.
-    fn poll_after(&self, answer: &Answer) -> Option<PollAhead> {
+    fn poll_after(&self, answer: &HttpResponse) -> Option<PollAhead> {
         // Without heartbeats, a poll that finds no records would leave the program only its session timeout.
         let is_allowed = self.config.fetches_ahead && self.timeouts.is_some();
         if !is_allowed || answer.body.len() < ANSWER_BYTES_MIN || !batches::are_in(answer) {
@@ -274,7 +274,7 @@ impl GroupConsumer {
     }
 
     /// Parses the answer to a poll. `None` if the poll has to be repeated.
-    fn read(&mut self, answer: &Answer) -> Result<Option<Polled>, Error> {
+    fn read(&mut self, answer: &HttpResponse) -> Result<Option<Polled>, Error> {
         if self.json_polls > 0 || !batches::are_in(answer) {
             self.json_polls = self.json_polls.saturating_sub(1);
             return answer.json().map(Some);
@@ -417,11 +417,11 @@ impl GroupConsumer {
         self.end(true, self.config.commits).await
     }
 
-    async fn end(&self, holds: bool, commits: bool) -> Result<(), Error> {
+    async fn end(&self, keeps_partitions: bool, commits: bool) -> Result<(), Error> {
         if !self.has_joined {
             return Ok(());
         }
-        let call = self.call(Method::DELETE, None).query("hold", &holds);
+        let call = self.call(Method::DELETE, None).query("keep_partitions", &keeps_partitions);
         self.send(&call.query_if("cursor", self.cursor.as_ref().filter(|_| commits))).await.map(|_| ())
     }
 
@@ -454,13 +454,14 @@ impl GroupConsumer {
     }
 
     /// Sends a call, and repeats it after temporary errors. All calls of a member can be repeated.
-    async fn send(&self, call: &Call) -> Result<Answer, Error> {
+    async fn send(&self, call: &Call) -> Result<HttpResponse, Error> {
         let start = Instant::now();
         let mut failures = 0;
         loop {
             match self.config.client.send(call).await {
                 Err(error)
-                    if error.may_pass() && self.config.retry_timeout.is_none_or(|limit| start.elapsed() < limit) =>
+                    if error.is_transient()
+                        && self.config.retry_timeout.is_none_or(|limit| start.elapsed() < limit) =>
                 {
                     tokio::time::sleep(
                         backoff(RETRY_AFTER, RETRY_AFTER_MAX, failures, fastrand::f64()).max(error.retry_after()),

@@ -30,7 +30,7 @@ pub(super) const REQUESTS_MAX: usize = 256;
 
 /// A batch to send now.
 #[derive(Debug)]
-pub(super) struct Sending {
+pub(super) struct ReadyBatch {
     pub(super) key: PartitionKey,
     pub(super) topic: Arc<str>,
     pub(super) partition: u32,
@@ -172,7 +172,7 @@ impl Accumulator {
     }
 
     /// Fails expired batches and returns those to send now.
-    pub(super) fn poll(&mut self, now: Duration) -> Vec<Sending> {
+    pub(super) fn poll(&mut self, now: Duration) -> Vec<ReadyBatch> {
         let mut sendings = Vec::new();
         while let Some((_, key)) = self.timers.first().copied().filter(|(at, _)| *at <= now) {
             self.expire(key, now);
@@ -196,7 +196,7 @@ impl Accumulator {
         }
     }
 
-    fn send_from(&mut self, key: PartitionKey, now: Duration, sendings: &mut Vec<Sending>) {
+    fn send_from(&mut self, key: PartitionKey, now: Duration, sendings: &mut Vec<ReadyBatch>) {
         loop {
             let queue = &mut self.queues[key.0];
             if self.metrics.requests_in_flight >= REQUESTS_MAX {
@@ -225,7 +225,7 @@ impl Accumulator {
             let remaining = batch.created.saturating_add(self.config.delivery_timeout).saturating_sub(now);
             let topic = Arc::clone(&queue.topic);
             let partition = queue.partition;
-            sendings.push(Sending {
+            sendings.push(ReadyBatch {
                 key,
                 topic,
                 partition,

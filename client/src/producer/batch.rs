@@ -7,7 +7,7 @@ use std::time::Duration;
 use tidegate_types::limits::BATCH_HEADER_BYTES;
 use tidegate_types::record::Header as BorrowedHeader;
 use tidegate_types::{
-    BatchBuilder, Codec, Limits, ProducerStamp, RecordBatch, RecordSet, RecordSetBuilder, StoredBatches, Timestamp,
+    BatchBuilder, Codec, Limits, ProducerSequence, RecordBatch, RecordSet, RecordSetBuilder, StoredBatches, Timestamp,
 };
 
 use super::config::ProducerConfig;
@@ -23,7 +23,7 @@ const RECORD_OVERHEAD: usize = 21;
 pub(super) const BATCH_OVERHEAD: usize = 1 << 10;
 
 /// An open batch that cannot be sent accepts records for `delivery_timeout` divided by this.
-const OPEN_SHARE: u32 = 16;
+const OPEN_TIME_DIVISOR: u32 = 16;
 
 /// The position of a batch in its partition. The fields are compared in their order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -93,7 +93,7 @@ impl OpenBatch {
 
     /// When the batch is sealed even if it cannot be sent yet. All its records expire with the first one.
     pub(super) fn closes_at(&self, config: &ProducerConfig) -> Duration {
-        self.created.saturating_add(config.linger.max(config.delivery_timeout / OPEN_SHARE))
+        self.created.saturating_add(config.linger.max(config.delivery_timeout / OPEN_TIME_DIVISOR))
     }
 
     /// Ends the batch.
@@ -106,7 +106,7 @@ impl OpenBatch {
             created: self.created,
             overhead: BATCH_OVERHEAD,
             send_order: None,
-            stamp: None,
+            producer: None,
             is_oldest: false,
             waits_for_earlier: false,
             deliveries: self.deliveries,
@@ -130,7 +130,7 @@ pub(super) struct Batch {
     /// The number of the first request among those of the partition. The parts of a split batch keep it.
     pub(super) send_order: Option<u64>,
     /// Producer id, epoch and sequence, from the first request on.
-    pub(super) stamp: Option<ProducerStamp>,
+    pub(super) producer: Option<ProducerSequence>,
     /// Whether all earlier batches of the partition were completed at the last request.
     pub(super) is_oldest: bool,
     /// Whether the partition misses an earlier batch. This batch is sent again when all earlier ones are completed.
@@ -163,17 +163,19 @@ impl Body {
         Self::Records(RecordSetBuilder::with_capacity(&LIMITS, 0, 0).finish())
     }
 
-    /// Encodes the records with `codec`, and sets `stamp`, unless both was done before.
-    pub(super) fn encode(self, codec: Codec, stamp: Option<ProducerStamp>) -> Result<RecordBatch, String> {
-        match (self, stamp) {
-            (Self::Encoded(batch), Some(stamp)) if batch.producer() != Some(stamp) => Ok(batch.with_producer(stamp)),
+    /// Encodes the records with `codec`, and sets `producer`, unless both was done before.
+    pub(super) fn encode(self, codec: Codec, producer: Option<ProducerSequence>) -> Result<RecordBatch, String> {
+        match (self, producer) {
+            (Self::Encoded(batch), Some(producer)) if batch.producer() != Some(producer) => {
+                Ok(batch.with_producer(producer))
+            }
             (Self::Encoded(batch), _) => Ok(batch),
-            (Self::Records(set), stamp) => {
+            (Self::Records(set), producer) => {
                 let mut builder = BatchBuilder::with_capacity(set.bytes());
                 builder.push(&set);
                 drop(set);
-                let batch = match stamp {
-                    Some(stamp) => builder.finish_for(stamp),
+                let batch = match producer {
+                    Some(producer) => builder.finish_for(producer),
                     None => builder.finish(),
                 };
                 batch.recompress(codec, usize::MAX).map_err(|error| error.to_string())
@@ -211,7 +213,7 @@ impl Batch {
         };
         let mut rest = self.deliveries;
         let mut overhead = self.overhead;
-        let mut stamp = self.stamp;
+        let mut producer = self.producer;
         let mut parts = Vec::with_capacity(sets.len());
         for set in sets {
             let others = rest.split_off(u32::try_from(set.len()).unwrap_or(u32::MAX));
@@ -219,8 +221,8 @@ impl Batch {
             let bytes = set.bytes();
             let body = Body::Records(set);
             // Each record keeps its sequence.
-            let own = stamp;
-            stamp = stamp.map(|stamp| stamp.advanced_by(deliveries.len()));
+            let own = producer;
+            producer = producer.map(|producer| producer.advanced_by(deliveries.len()));
             parts.push(Self {
                 id: self.id,
                 body,
@@ -228,7 +230,7 @@ impl Batch {
                 created: self.created,
                 overhead: std::mem::take(&mut overhead),
                 send_order: self.send_order,
-                stamp: own,
+                producer: own,
                 is_oldest: false,
                 waits_for_earlier: self.waits_for_earlier,
                 deliveries,

@@ -113,7 +113,7 @@ impl Accumulator {
         jitter: f64,
     ) {
         self.queues[key.0].back_off(now, &self.config, jitter);
-        self.queues[key.0].hold_until(now.saturating_add(error.retry_after()));
+        self.queues[key.0].pause_until(now.saturating_add(error.retry_after()));
         if side_effects == SideEffects::Possible {
             batch.deliveries.set_side_effects(SideEffects::Possible);
             if !self.config.resend_in_doubt {
@@ -276,7 +276,7 @@ impl Accumulator {
             Ok(_) => self.metrics.acknowledged_records += count,
             Err(error) => {
                 self.metrics.failed_records += count;
-                if batch.stamp.is_some() {
+                if batch.producer.is_some() {
                     self.queues[key.0].sequence.failed(batch.position(), error.side_effects());
                 }
             }
@@ -316,7 +316,7 @@ impl Accumulator {
                 self.producer_id.current = Some(identity);
                 self.release_waiting();
             }
-            Err(error) if error.may_pass() => {
+            Err(error) if error.is_transient() => {
                 let wait = backoff(
                     self.config.retry_backoff,
                     self.config.retry_backoff_max,

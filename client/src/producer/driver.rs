@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use reqwest::Method;
 use serde_json::Value;
-use tidegate_types::{Codec, ErrorCode, ProducerStamp, RecordBatch, SideEffects};
+use tidegate_types::{Codec, ErrorCode, ProducerSequence, RecordBatch, SideEffects};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::accumulator::Sending;
+use super::accumulator::ReadyBatch;
 use super::batch::{Batch, Body};
 use super::batch_results::{BatchResult, RefusedRecord};
 use super::partition_queue::PartitionKey;
@@ -124,17 +124,17 @@ impl Drop for CompleteOnDrop {
 }
 
 impl Shared {
-    async fn request(&self, sending: Sending) -> FinishedRequest {
-        let Sending { key, topic, partition, mut batch, timeout } = sending;
+    async fn request(&self, sending: ReadyBatch) -> FinishedRequest {
+        let ReadyBatch { key, topic, partition, mut batch, timeout } = sending;
         let earlier = batch.deliveries.side_effects();
-        let body = match encode(std::mem::replace(&mut batch.body, Body::empty()), self.config.codec, batch.stamp).await
-        {
-            Ok(body) => body,
-            Err(reason) => {
-                let result = BatchResult::Failed(Arc::new(Error::Input(reason)), SideEffects::None);
-                return FinishedRequest { key, topic, batch, earlier, result, sent_bytes: 0 };
-            }
-        };
+        let body =
+            match encode(std::mem::replace(&mut batch.body, Body::empty()), self.config.codec, batch.producer).await {
+                Ok(body) => body,
+                Err(reason) => {
+                    let result = BatchResult::Failed(Arc::new(Error::Input(reason)), SideEffects::None);
+                    return FinishedRequest { key, topic, batch, earlier, result, sent_bytes: 0 };
+                }
+            };
         batch.body = Body::Encoded(body.clone());
         let body = body.into_bytes();
         let sent_bytes = batch.body.len();
@@ -153,7 +153,7 @@ impl Shared {
         {
             self.client.router().forget(&topic);
         }
-        let result = batch_result(appended, batch.stamp.is_some());
+        let result = batch_result(appended, batch.producer.is_some());
         FinishedRequest { key, topic, batch, earlier, result, sent_bytes }
     }
 }
@@ -166,15 +166,15 @@ fn is_unknown_partition(result: &BatchResult) -> bool {
 }
 
 /// Encodes a batch. Compression runs on a blocking thread, because it would delay other tasks.
-async fn encode(body: Body, codec: Codec, stamp: Option<ProducerStamp>) -> Result<RecordBatch, String> {
+async fn encode(body: Body, codec: Codec, producer: Option<ProducerSequence>) -> Result<RecordBatch, String> {
     match body {
         Body::Records(_) if codec != Codec::None => {
-            match tokio::task::spawn_blocking(move || body.encode(codec, stamp)).await {
+            match tokio::task::spawn_blocking(move || body.encode(codec, producer)).await {
                 Ok(encoded) => encoded,
                 Err(error) => Err(error.to_string()),
             }
         }
-        Body::Records(_) | Body::Encoded(_) => body.encode(codec, stamp),
+        Body::Records(_) | Body::Encoded(_) => body.encode(codec, producer),
     }
 }
 
@@ -185,8 +185,8 @@ pub(super) fn server_timeout(request_timeout: Duration) -> Option<Duration> {
     (timeout != SERVER_DEFAULT).then_some(timeout)
 }
 
-/// What the response means for the batch. `is_stamped` says whether the batch has a sequence.
-fn batch_result(answer: Result<AppendedBatches, Error>, is_stamped: bool) -> BatchResult {
+/// What the response means for the batch. `has_sequence` says whether the batch has a sequence.
+fn batch_result(answer: Result<AppendedBatches, Error>, has_sequence: bool) -> BatchResult {
     let error = match answer {
         Ok(appended) => return BatchResult::Written(appended.base_offset),
         Err(error) => error,
@@ -194,7 +194,7 @@ fn batch_result(answer: Result<AppendedBatches, Error>, is_stamped: bool) -> Bat
     let side_effects = error.side_effects();
     if let Some(problem) = error.problem() {
         match problem.known_code() {
-            Some(ErrorCode::SequenceGap) if is_stamped => {
+            Some(ErrorCode::SequenceGap) if has_sequence => {
                 let expected = problem
                     .extras
                     .get("expected_seq")
@@ -202,8 +202,8 @@ fn batch_result(answer: Result<AppendedBatches, Error>, is_stamped: bool) -> Bat
                     .and_then(|expected| expected.try_into().ok());
                 return BatchResult::Gap(expected, Arc::new(error));
             }
-            Some(ErrorCode::ProducerFenced) if is_stamped => return BatchResult::Fenced(Arc::new(error)),
-            Some(ErrorCode::UnknownProducerId) if is_stamped => return BatchResult::UnknownId(Arc::new(error)),
+            Some(ErrorCode::ProducerFenced) if has_sequence => return BatchResult::Fenced(Arc::new(error)),
+            Some(ErrorCode::UnknownProducerId) if has_sequence => return BatchResult::UnknownId(Arc::new(error)),
             Some(ErrorCode::RecordTooLarge | ErrorCode::BodyTooLarge) => return BatchResult::TooLarge(Arc::new(error)),
             Some(code @ (ErrorCode::RecordRejected | ErrorCode::CorruptBatch)) => {
                 let refused = refused_records(problem, code);
@@ -214,7 +214,7 @@ fn batch_result(answer: Result<AppendedBatches, Error>, is_stamped: bool) -> Bat
             _ => {}
         }
     }
-    if error.may_pass() {
+    if error.is_transient() {
         BatchResult::Retry(Arc::new(error), side_effects)
     } else {
         BatchResult::Failed(Arc::new(error), side_effects)
@@ -307,7 +307,7 @@ mod tests {
             batch_result(problem(Problem::FOREIGN, 500, &json!({}))),
             BatchResult::Failed(_, SideEffects::Possible)
         ));
-        let answer = Error::Answer { call: String::new(), reason: String::new() };
+        let answer = Error::BadResponse { call: String::new(), reason: String::new() };
         assert!(matches!(batch_result(answer), BatchResult::Failed(_, SideEffects::Possible)));
     }
 

@@ -51,22 +51,22 @@ impl Shared {
     ) -> Result<Delivery, ProducerError> {
         let deadline = deadline(self.config.max_block);
         let mut failures = 0;
-        let mut turn: Option<Turn<'_>> = None;
+        let mut permit: Option<BufferPermit<'_>> = None;
         loop {
             let space = self.space.notified();
             tokio::pin!(space);
             space.as_mut().enable();
-            match self.try_accept(topic, partition, &record, bytes, turn.is_some())? {
+            match self.try_accept(topic, partition, &record, bytes, permit.is_some())? {
                 Attempt::Accepted(delivery) => return Ok(delivery),
                 Attempt::UnknownPartition(route) => {
                     // Other senders do not wait for this request.
-                    turn = None;
+                    permit = None;
                     self.refresh_until(topic, partition, route, deadline, &mut failures).await?;
                 }
                 Attempt::BufferFull => {
                     let full = |_| ProducerError::BufferFull(self.config.max_block);
-                    if turn.is_none() {
-                        turn = Some(tokio::time::timeout_at(deadline, Turn::wait(self)).await.map_err(full)?);
+                    if permit.is_none() {
+                        permit = Some(tokio::time::timeout_at(deadline, BufferPermit::wait(self)).await.map_err(full)?);
                         continue;
                     }
                     tokio::time::timeout_at(deadline, space).await.map_err(full)?;
@@ -81,7 +81,7 @@ impl Shared {
         partition: Option<u32>,
         record: &NewRecord,
         bytes: usize,
-        has_turn: bool,
+        has_permit: bool,
     ) -> Result<Attempt, ProducerError> {
         let timestamp = record.timestamp.unwrap_or_else(|| self.clock.wall().millis());
         if timestamp < 0 {
@@ -97,7 +97,7 @@ impl Shared {
         if batch_bytes(bytes) > limit {
             return Err(ProducerError::TooLarge { actual: batch_bytes(bytes), limit });
         }
-        if !state.accumulator.has_space(bytes) || (state.waiting > 0 && !has_turn) {
+        if !state.accumulator.has_space(bytes) || (state.waiting > 0 && !has_permit) {
             return Ok(Attempt::BufferFull);
         }
         let partitions = topic.route.partitions();
@@ -169,7 +169,7 @@ impl Shared {
                     ))),
                 }
             }
-            Err(error) if error.may_pass() && tokio::time::Instant::now() < deadline => {
+            Err(error) if error.is_transient() && tokio::time::Instant::now() < deadline => {
                 let pause =
                     backoff(self.config.retry_backoff, self.config.retry_backoff_max, *failures, fastrand::f64());
                 *failures += 1;
@@ -197,12 +197,12 @@ impl Shared {
 }
 
 /// The right to the next space in the buffer. It passes to the next sender when dropped.
-struct Turn<'s> {
+struct BufferPermit<'s> {
     _waiting: Waiting<'s>,
     _guard: tokio::sync::MutexGuard<'s, ()>,
 }
 
-impl<'s> Turn<'s> {
+impl<'s> BufferPermit<'s> {
     async fn wait(shared: &'s Shared) -> Self {
         {
             let mut state = shared.lock();
@@ -210,7 +210,7 @@ impl<'s> Turn<'s> {
             state.accumulator.count_wait();
         }
         let _waiting = Waiting(shared);
-        Self { _waiting, _guard: shared.turn.lock().await }
+        Self { _waiting, _guard: shared.permit.lock().await }
     }
 }
 

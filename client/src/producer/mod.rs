@@ -118,7 +118,7 @@ impl Producer {
             runtime: runtime.clone(),
             work: Notify::new(),
             space: Notify::new(),
-            turn: tokio::sync::Mutex::new(()),
+            permit: tokio::sync::Mutex::new(()),
         });
         runtime.spawn(driver::drive(Arc::clone(&shared)));
         Ok(Self { _guard: Arc::new(CloseOnDrop(Arc::clone(&shared))), shared })

@@ -107,8 +107,8 @@ impl PartitionQueue {
             self.next_order += 1;
             self.next_order - 1
         });
-        if config.idempotent && batch.stamp.is_none() {
-            batch.stamp = self.sequence.take(batch.deliveries.len());
+        if config.idempotent && batch.producer.is_none() {
+            batch.producer = self.sequence.take(batch.deliveries.len());
         }
         let position = batch.position();
         batch.is_oldest = self.in_flight.iter().all(|other| other.position > position);
@@ -189,7 +189,7 @@ impl PartitionQueue {
     }
 
     /// Delays the next request until `at`, or longer.
-    pub(super) fn hold_until(&mut self, at: Duration) {
+    pub(super) fn pause_until(&mut self, at: Duration) {
         self.retry_at = self.retry_at.max(Some(at));
     }
 

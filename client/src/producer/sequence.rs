@@ -28,7 +28,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use tidegate_types::producer_id::sequences_behind;
-use tidegate_types::{ProducerStamp, SideEffects};
+use tidegate_types::{ProducerSequence, SideEffects};
 
 use super::batch::{Batch, BatchPosition, InFlightBatch};
 use crate::identity::ProducerIdentity;
@@ -39,7 +39,7 @@ pub(super) const SILENCE_MAX: Duration = Duration::from_secs(5 * 60);
 #[derive(Debug, Default)]
 pub(super) struct Sequence {
     /// The stamp of the next new batch; `None` without a producer id.
-    next: Option<ProducerStamp>,
+    next: Option<ProducerSequence>,
     /// The last producer id that this partition cannot use any more.
     retired_id: Option<i64>,
     /// The time of the last acknowledgement in this epoch. Before the first one, the partition may not know the epoch.
@@ -62,7 +62,7 @@ impl Sequence {
         let is_before = self.first_failed.is_none_or(|failed| position < failed);
         let is_uncertain = batch.deliveries.side_effects() == SideEffects::Possible
             && self.first_unwritten.is_none_or(|unwritten| position <= unwritten);
-        batch.stamp.is_some() && (is_before || is_uncertain)
+        batch.producer.is_some() && (is_before || is_uncertain)
     }
 
     /// Whether `next` can be sent while other batches are in flight. `None` is the open batch.
@@ -89,8 +89,8 @@ impl Sequence {
         let is_silent = self.acknowledged_at.is_some_and(|at| at.saturating_add(SILENCE_MAX) <= now);
         if self.first_failed.is_some() || is_silent {
             self.start_epoch();
-            for batch in sealed.iter_mut().filter(|batch| batch.stamp.is_some()) {
-                batch.stamp = None;
+            for batch in sealed.iter_mut().filter(|batch| batch.producer.is_some()) {
+                batch.producer = None;
                 batch.waits_for_earlier = false;
                 batch.deliveries.set_side_effects(SideEffects::None);
             }
@@ -106,7 +106,7 @@ impl Sequence {
         let is_id_lost = std::mem::take(&mut self.is_id_lost);
         let Some(last) = self.next else { return };
         match last.epoch.checked_add(1).filter(|_| !is_id_lost) {
-            Some(epoch) => self.next = Some(ProducerStamp { epoch, sequence: 0, ..last }),
+            Some(epoch) => self.next = Some(ProducerSequence { epoch, sequence: 0, ..last }),
             None => (self.next, self.retired_id) = (None, Some(last.id)),
         }
     }
@@ -118,14 +118,14 @@ impl Sequence {
 
     /// Starts with a new producer id.
     pub(super) fn begin(&mut self, identity: ProducerIdentity) {
-        self.next = Some(ProducerStamp { id: identity.producer_id, epoch: identity.epoch, sequence: 0 });
+        self.next = Some(ProducerSequence { id: identity.producer_id, epoch: identity.epoch, sequence: 0 });
     }
 
     /// Returns the stamp of a new batch with `records`.
-    pub(super) fn take(&mut self, records: u32) -> Option<ProducerStamp> {
-        let stamp = self.next?;
-        self.next = Some(stamp.advanced_by(records));
-        Some(stamp)
+    pub(super) fn take(&mut self, records: u32) -> Option<ProducerSequence> {
+        let producer = self.next?;
+        self.next = Some(producer.advanced_by(records));
+        Some(producer)
     }
 
     pub(super) fn acknowledged(&mut self, now: Duration) {
@@ -152,7 +152,7 @@ impl Sequence {
         // If the partition expects a later sequence, it has started behind this batch. The batches that it has must
         // keep their stamps.
         let missing =
-            expected.zip(batch.stamp).and_then(|(expected, stamp)| sequences_behind(expected, stamp.sequence));
+            expected.zip(batch.producer).and_then(|(expected, producer)| sequences_behind(expected, producer.sequence));
         let is_lost =
             missing.is_some_and(|records| records > 0) && self.first_failed.is_none_or(|failed| position < failed);
         is_lost
@@ -191,7 +191,7 @@ mod tests {
         let mut open = OpenBatch::new(0, Duration::ZERO);
         open.push(&NewRecord::text("x"), 1, 1).unwrap();
         let mut batch = open.seal(id);
-        batch.stamp = Some(ProducerStamp { id: 9, epoch: 0, sequence: i32::try_from(id).unwrap() });
+        batch.producer = Some(ProducerSequence { id: 9, epoch: 0, sequence: i32::try_from(id).unwrap() });
         batch.deliveries.set_side_effects(side_effects);
         batch
     }
@@ -199,10 +199,10 @@ mod tests {
     /// Behind a failed batch that may have been written, uncertain batches keep their stamps. All others get new ones,
     /// but only when nothing is in flight.
     #[test]
-    fn uncertain_batches_keep_their_stamps() {
+    fn uncertain_batches_keep_their_sequences() {
         use SideEffects::{None as Certain, Possible};
-        let stamps = |sealed: &VecDeque<Batch>| {
-            sealed.iter().map(|batch| batch.stamp.map(|stamp| stamp.sequence)).collect::<Vec<_>>()
+        let sequences = |sealed: &VecDeque<Batch>| {
+            sealed.iter().map(|batch| batch.producer.map(|producer| producer.sequence)).collect::<Vec<_>>()
         };
         let waiting = || VecDeque::from([batch(2, Possible), batch(3, Certain), batch(4, Possible)]);
         let in_flight = [InFlightBatch { send_order: 0, position: position_of(2, 0) }];
@@ -217,16 +217,16 @@ mod tests {
                     sequence.may_send(sealed.front(), &[InFlightBatch { send_order: 9, position: position_of(9, 0) }])
                 );
                 assert!(!sequence.prepare(Duration::ZERO, &[], &mut sealed));
-                assert_eq!(stamps(&sealed), [Some(2), Some(3), Some(4)]);
+                assert_eq!(sequences(&sealed), [Some(2), Some(3), Some(4)]);
                 sealed.pop_front();
             }
             assert!(!sequence.may_send(sealed.front(), &in_flight) && !sequence.may_send(None, &in_flight));
             assert!(sequence.may_send(sealed.front(), &[]) && !sequence.prepare(Duration::ZERO, &[], &mut sealed));
             assert!(
-                sealed.iter().all(|batch| batch.stamp.is_none() && batch.deliveries.side_effects() == Certain),
+                sealed.iter().all(|batch| batch.producer.is_none() && batch.deliveries.side_effects() == Certain),
                 "{failure:?}"
             );
-            assert_eq!(sequence.take(1), Some(ProducerStamp { id: 9, epoch: 1, sequence: 0 }));
+            assert_eq!(sequence.take(1), Some(ProducerSequence { id: 9, epoch: 1, sequence: 0 }));
             assert!(!sequence.may_send(None, &in_flight), "the first batch of an epoch is sent alone");
         }
     }
@@ -296,7 +296,7 @@ mod tests {
         fenced.lose_id();
         assert!(fenced.prepare(Duration::ZERO, &[], &mut VecDeque::new()));
         fenced.begin(ProducerIdentity { producer_id: 10, epoch: 0 });
-        assert_eq!(fenced.take(1), Some(ProducerStamp { id: 10, epoch: 0, sequence: 0 }));
+        assert_eq!(fenced.take(1), Some(ProducerSequence { id: 10, epoch: 0, sequence: 0 }));
     }
 
     /// A long silence ends the epoch, but not while a batch is in flight.
@@ -307,7 +307,7 @@ mod tests {
         sequence.acknowledged(Duration::from_secs(7));
         let mut next = |at, in_flight: &[InFlightBatch]| {
             assert!(!sequence.prepare(Duration::from_secs(at), in_flight, &mut VecDeque::new()));
-            sequence.take(1).map(|stamp| (stamp.epoch, stamp.sequence))
+            sequence.take(1).map(|producer| (producer.epoch, producer.sequence))
         };
         assert_eq!(next(306, &[]), Some((0, 5)));
         assert_eq!(next(308, &[InFlightBatch { send_order: 0, position: position_of(1, 0) }]), Some((0, 6)));

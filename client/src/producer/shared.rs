@@ -29,7 +29,7 @@ pub(super) struct Shared {
     /// Wakes senders: there may be space, or the producer is closed.
     pub(super) space: Notify,
     /// Held by the sender that gets the next space. Others wait for it in order.
-    pub(super) turn: tokio::sync::Mutex<()>,
+    pub(super) permit: tokio::sync::Mutex<()>,
 }
 
 impl Shared {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use proptest::prelude::*;
 use tidegate_types::{Codec, SideEffects, StoredBatches};
 
-use super::accumulator::{Accumulator, Sending};
+use super::accumulator::{Accumulator, ReadyBatch};
 use super::batch::{Body, record_bytes};
 use super::batch_results::{BatchResult, RefusedRecord};
 use super::intake::Attempt;
@@ -20,7 +20,7 @@ struct World {
     accumulator: Accumulator,
     now: Duration,
     topic: Arc<str>,
-    in_flight: Vec<Sending>,
+    in_flight: Vec<ReadyBatch>,
     /// The written values of each partition, in order.
     logs: [Vec<u64>; PARTITIONS as usize],
     /// The first batch of each value.
@@ -162,9 +162,9 @@ impl World {
             self.batches.insert(*value, sending.batch.id);
         }
         let mut batch = sending.batch;
-        let packed = batch.body.clone().encode(Codec::None, None).unwrap();
-        let bytes = packed.clone().into_bytes();
-        if let Body::Encoded(before) = std::mem::replace(&mut batch.body, Body::Encoded(packed)) {
+        let encoded = batch.body.clone().encode(Codec::None, None).unwrap();
+        let bytes = encoded.clone().into_bytes();
+        if let Body::Encoded(before) = std::mem::replace(&mut batch.body, Body::Encoded(encoded)) {
             assert_eq!(before.into_bytes(), bytes, "all attempts have the same bytes");
         }
         let log = &mut self.logs[sending.partition as usize];
@@ -505,7 +505,7 @@ fn all_records_are_sent() {
             if sendings.is_empty() {
                 break;
             }
-            for Sending { key, mut batch, .. } in sendings {
+            for ReadyBatch { key, mut batch, .. } in sendings {
                 let body = std::mem::replace(&mut batch.body, Body::empty()).encode(codec, None).unwrap();
                 sent += batch.deliveries.len();
                 state.accumulator.finished(now, key, batch, BatchResult::Written(Some(0)), body.len(), 0.5);

@@ -19,7 +19,7 @@ const PEEK_RECORDS_MAX: usize = 1_000;
 /// Which records of a queue to look at.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Peek {
-    /// `ready`, `waiting`, `timed`, `leased`, `dying` or `dead`. Without a key, the default is `ready`.
+    /// `ready`, `blocked`, `delayed`, `leased`, `dead_lettering` or `dead`. Without a key, the default is `ready`.
     pub state: Option<String>,
     /// With the order `key`: only the open records of this key.
     pub key: Option<String>,

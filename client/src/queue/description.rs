@@ -115,13 +115,13 @@ pub struct QueueStatus {
     /// The records that a worker can get now.
     pub ready: u64,
     /// The records behind another one of their key.
-    pub waiting: u64,
+    pub blocked: u64,
     /// The records that wait for their due time or their backoff.
-    pub timed: u64,
+    pub delayed: u64,
     /// The records that workers have.
     pub leased: u64,
     /// The records whose dead letters are being written.
-    pub dying: u64,
+    pub dead_lettering: u64,
     /// The dead letters that are neither redriven nor discarded.
     pub dead: u64,
     /// The records that have ended.

@@ -1,13 +1,13 @@
 //! Queues: each record of their topics goes to one worker, and comes again until it is acknowledged.
 //!
 //! ```no_run
-//! use tidegate_client::queue::{QueueSettings, Verdict};
+//! use tidegate_client::queue::{QueueSettings, AckType};
 //!
 //! # async fn send_mail(_: &tidegate_client::Record) -> std::io::Result<()> { Ok(()) }
 //! # async fn example(client: tidegate_client::Client) -> Result<(), tidegate_client::Error> {
 //! client.ensure_queue("mail", &QueueSettings::reading(["orders"])).await?;
 //! let worker = client.queue_worker("mail").concurrency(8);
-//! worker.run(async |job| Verdict::of(send_mail(&job.record).await), std::future::pending()).await
+//! worker.run(async |job| AckType::of(send_mail(&job.record).await), std::future::pending()).await
 //! # }
 //! ```
 
@@ -22,5 +22,5 @@ pub use self::description::{
     Backoff, LongKey, Push, PushAttempt, PushStatus, Queue, QueueSettings, QueueStatus, QueueTotals, Stall,
 };
 pub use self::snapshot::{QueueSnapshot, SnapshotSource};
-pub use self::work::{Job, Outcome, Receive, Received, Verdict};
+pub use self::work::{AckType, Job, Outcome, Receive, Received};
 pub use self::worker::QueueWorker;

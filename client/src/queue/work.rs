@@ -15,7 +15,7 @@ use crate::error::Error;
 use crate::fetch::JSON_RECORD_BYTES;
 use crate::record::{Record, WireRecord};
 use crate::retry;
-use crate::transport::call::{Answer, Call, ResponseLimit};
+use crate::transport::call::{Call, HttpResponse, ResponseLimit};
 
 /// The server's default for the keys, values and headers of one receive.
 const RECEIVE_BYTES: usize = 1 << 20;
@@ -75,7 +75,7 @@ pub struct Received {
 
 /// What a worker says of a record.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Verdict {
+pub enum AckType {
     /// It is done.
     Ack,
     /// It has failed. It returns, or becomes a dead letter after the queue's `max_deliveries`.
@@ -96,8 +96,8 @@ pub enum Verdict {
     Release,
 }
 
-impl Verdict {
-    /// [`Verdict::Ack`] for a success, and [`Verdict::Nack`] for an error.
+impl AckType {
+    /// [`AckType::Ack`] for a success, and [`AckType::Nack`] for an error.
     pub fn of<T>(result: Result<T, impl Display>) -> Self {
         result.map_or_else(|error| Self::Nack { error: error.to_string(), delay: None }, |_| Self::Ack)
     }
@@ -141,7 +141,7 @@ pub enum Outcome {
 }
 
 #[derive(Deserialize)]
-struct VerdictResult {
+struct AckResult {
     receipt: String,
     outcome: Outcome,
 }
@@ -161,8 +161,8 @@ impl Client {
     ///
     /// # Errors
     /// As [`Client::receive`].
-    pub async fn settle(&self, queue: &str, verdicts: &[(&str, Verdict)]) -> Result<Vec<Outcome>, Error> {
-        read_outcomes(&retry::send(self, &settle_call(queue, verdicts)?).await?, verdicts)
+    pub async fn settle(&self, queue: &str, acks: &[(&str, AckType)]) -> Result<Vec<Outcome>, Error> {
+        read_outcomes(&retry::send(self, &settle_call(queue, acks)?).await?, acks)
     }
 }
 
@@ -181,7 +181,7 @@ pub(super) fn receive_call(queue: &str, request: &Receive, key: String) -> Resul
     Ok(call)
 }
 
-pub(super) fn read_received(answer: &Answer, request: &Receive) -> Result<Received, Error> {
+pub(super) fn read_received(answer: &HttpResponse, request: &Receive) -> Result<Received, Error> {
     #[derive(Deserialize)]
     struct Fields {
         id: String,
@@ -191,7 +191,7 @@ pub(super) fn read_received(answer: &Answer, request: &Receive) -> Result<Receiv
     #[derive(Deserialize)]
     struct Rest {
         lease_ms: u64,
-        results: Vec<VerdictResult>,
+        results: Vec<AckResult>,
     }
 
     let Rest { lease_ms, results } = answer.json()?;
@@ -206,33 +206,33 @@ pub(super) fn read_received(answer: &Answer, request: &Receive) -> Result<Receiv
     })
 }
 
-pub(super) fn settle_call(queue: &str, verdicts: &[(&str, Verdict)]) -> Result<Call, Error> {
+pub(super) fn settle_call(queue: &str, acks: &[(&str, AckType)]) -> Result<Call, Error> {
     let mut lists = BTreeMap::<_, Vec<_>>::new();
-    for (receipt, verdict) in verdicts {
-        let (list, element) = verdict.to_json(receipt);
+    for (receipt, ack_type) in acks {
+        let (list, element) = ack_type.to_json(receipt);
         lists.entry(list).or_default().push(element);
     }
     Call::new(Method::POST, ["queues", queue, "settle"]).json(&lists)
 }
 
-pub(super) fn read_outcomes(answer: &Answer, verdicts: &[(&str, Verdict)]) -> Result<Vec<Outcome>, Error> {
+pub(super) fn read_outcomes(answer: &HttpResponse, acks: &[(&str, AckType)]) -> Result<Vec<Outcome>, Error> {
     #[derive(Deserialize)]
     struct Settled {
-        results: Vec<VerdictResult>,
+        results: Vec<AckResult>,
     }
 
     let mut outcomes = HashMap::<_, VecDeque<_>>::new();
     let Settled { results } = answer.json()?;
-    if results.len() != verdicts.len() {
+    if results.len() != acks.len() {
         return Err(answer.unexpected("it does not have the outcome of each receipt"));
     }
-    for VerdictResult { receipt, outcome } in results {
+    for AckResult { receipt, outcome } in results {
         outcomes.entry(receipt).or_default().push_back(outcome);
     }
 
     // The server repeats only the start of a long text, which is no receipt.
     let mut outcome = |receipt: &str| outcomes.get_mut(receipt)?.pop_front();
-    Ok(verdicts.iter().map(|(receipt, _)| outcome(receipt).unwrap_or(Outcome::InvalidReceipt)).collect())
+    Ok(acks.iter().map(|(receipt, _)| outcome(receipt).unwrap_or(Outcome::InvalidReceipt)).collect())
 }
 
 /// The limit for a response with so many records, whose keys, values and headers have so many bytes.
@@ -242,7 +242,7 @@ pub(super) fn records_limit(records: usize, bytes: usize) -> ResponseLimit {
 
 /// Reads the list `records` of an answer. `item` gets each record with its topic, its further fields and its text.
 pub(super) fn read_records<F: DeserializeOwned, T>(
-    answer: &Answer,
+    answer: &HttpResponse,
     item: impl Fn(String, Record, F, &RawValue) -> T,
 ) -> Result<Vec<T>, Error> {
     #[derive(Deserialize)]

@@ -10,12 +10,12 @@ use futures_util::stream::FuturesUnordered;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::work::{Job, Outcome, Receive, Verdict, read_outcomes, read_received, receive_call, settle_call};
+use super::work::{AckType, Job, Outcome, Receive, read_outcomes, read_received, receive_call, settle_call};
 use crate::client::Client;
 use crate::error::Error;
 use crate::retry;
 use crate::transport::backoff::backoff;
-use crate::transport::call::{Answer, Call};
+use crate::transport::call::{Call, HttpResponse};
 
 /// The time that a server has for an answer, besides the wait of a receive.
 const ANSWER_TIME: Duration = Duration::from_secs(15);
@@ -90,7 +90,7 @@ impl QueueWorker {
     /// The first permanent error, such as a problem `queue-not-found` or `forbidden`. Other handlers finish first.
     pub async fn run<F>(&self, handler: impl Fn(Job) -> F, stop: impl Future<Output = ()>) -> Result<(), Error>
     where
-        F: Future<Output = Verdict>,
+        F: Future<Output = AckType>,
     {
         let stopping = watch::Sender::new(false);
         let mut loops = FuturesUnordered::from_iter((0..self.concurrency).map(|_| self.work(&handler, &stopping)));
@@ -110,7 +110,7 @@ impl QueueWorker {
 
     async fn work<F>(&self, handler: &impl Fn(Job) -> F, stopping: &watch::Sender<bool>) -> Result<(), Error>
     where
-        F: Future<Output = Verdict>,
+        F: Future<Output = AckType>,
     {
         let mut stopping = stopping.subscribe();
         while !*stopping.borrow() {
@@ -131,13 +131,13 @@ impl QueueWorker {
             let received = read_received(&answer, &self.request)?;
             for job in received.jobs {
                 let receipt = job.receipt.clone();
-                let verdict = tokio::select! {
+                let ack_type = tokio::select! {
                     biased;
-                    verdict = handler(job) => Some(verdict),
+                    ack_type = handler(job) => Some(ack_type),
                     ended = self.keep_lease(&receipt, received.lease) => ended.map(|()| None)?,
                 };
-                if let Some(verdict) = verdict {
-                    self.settle(&receipt, verdict).await?;
+                if let Some(ack_type) = ack_type {
+                    self.settle(&receipt, ack_type).await?;
                 }
             }
         }
@@ -148,7 +148,7 @@ impl QueueWorker {
     async fn keep_lease(&self, receipt: &str, length: Duration) -> Result<(), Error> {
         loop {
             sleep(length / 3).await;
-            if matches!(self.settle(receipt, Verdict::Extend).await?, Outcome::LeaseOver | Outcome::LeaseLost) {
+            if matches!(self.settle(receipt, AckType::Extend).await?, Outcome::LeaseOver | Outcome::LeaseLost) {
                 return Ok(());
             }
         }
@@ -159,22 +159,22 @@ impl QueueWorker {
         let request = Receive { max_wait: Duration::ZERO, ..self.request.clone() };
         let answer = self.client.send(&receive_call(&self.queue, &request, key)?.within(PAUSE_MAX)).await?;
         for job in read_received(&answer, &request)?.jobs {
-            self.client.send(&settle_call(&self.queue, &[(&job.receipt, Verdict::Release)])?.within(PAUSE_MAX)).await?;
+            self.client.send(&settle_call(&self.queue, &[(&job.receipt, AckType::Release)])?.within(PAUSE_MAX)).await?;
         }
         Ok(())
     }
 
-    async fn settle(&self, receipt: &str, verdict: Verdict) -> Result<Outcome, Error> {
-        let verdicts = [(receipt, verdict)];
-        let answer = self.send(&settle_call(&self.queue, &verdicts)?.within(ANSWER_TIME)).await?;
-        Ok(read_outcomes(&answer, &verdicts)?.pop().unwrap_or(Outcome::Other))
+    async fn settle(&self, receipt: &str, ack_type: AckType) -> Result<Outcome, Error> {
+        let acks = [(receipt, ack_type)];
+        let answer = self.send(&settle_call(&self.queue, &acks)?.within(ANSWER_TIME)).await?;
+        Ok(read_outcomes(&answer, &acks)?.pop().unwrap_or(Outcome::Other))
     }
 
-    async fn send(&self, call: &Call) -> Result<Answer, Error> {
+    async fn send(&self, call: &Call) -> Result<HttpResponse, Error> {
         let mut failures = 0;
         loop {
             match self.client.send(call).await {
-                Err(error) if error.may_pass() => {
+                Err(error) if error.is_transient() => {
                     (self.on_error)(&error);
                     sleep(backoff(PAUSE, PAUSE_MAX, failures, fastrand::f64()).max(error.retry_after())).await;
                     failures = failures.saturating_add(1);

@@ -7,7 +7,7 @@ use crate::admin::group::GroupOffset;
 use crate::error::Error;
 use crate::produce::RecordPosition;
 use crate::record::NewRecord;
-use crate::transport::call::Answer;
+use crate::transport::call::HttpResponse;
 
 /// Records for any topics, the offsets of one group, and the acknowledgements of one queue. Each call that adds records
 /// is a part. The `pointer` of a problem names a part by its place, such as `/produce/2`.
@@ -92,7 +92,7 @@ impl Step {
     }
 
     /// Results that cannot belong to this step are an error, not an acknowledgement.
-    pub(super) fn check(&self, produced: &[ProducedPart], answer: &Answer) -> Result<(), Error> {
+    pub(super) fn check(&self, produced: &[ProducedPart], answer: &HttpResponse) -> Result<(), Error> {
         let sent = self.produce.iter().map(|part| (&part.topic, part.records.len()));
         let is_same = sent.eq(produced.iter().map(|part| (&part.topic, part.results.len())));
         if is_same { Ok(()) } else { Err(answer.unexpected("it does not have the offset of each record")) }

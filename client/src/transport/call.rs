@@ -127,14 +127,14 @@ pub(crate) struct Page<T> {
 
 /// A complete response with a 2xx status.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct HttpResponse {
     pub(crate) call: String,
     pub(crate) status: u16,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
 }
 
-impl Answer {
+impl HttpResponse {
     pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T, Error> {
         serde_json::from_slice(&self.body)
             .map_err(|error| self.unexpected(&self.foreign().unwrap_or_else(|| error.to_string())))
@@ -155,7 +155,7 @@ impl Answer {
     }
 
     pub(crate) fn unexpected(&self, reason: &str) -> Error {
-        Error::Answer { call: self.call.clone(), reason: reason.to_owned() }
+        Error::BadResponse { call: self.call.clone(), reason: reason.to_owned() }
     }
 }
 

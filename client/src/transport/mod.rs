@@ -25,7 +25,7 @@ use reqwest::{Response, Url};
 use tidegate_types::{ErrorCode, SideEffects};
 
 use self::address::{is_encrypted, is_loopback, parse_server};
-use self::call::{ANSWER_BYTES, Answer, Call, ResponseLimit};
+use self::call::{ANSWER_BYTES, Call, HttpResponse, ResponseLimit};
 use self::headers::RequestHeaders;
 use self::tls::Certificates;
 use crate::auth::token_source::{Issued, TokenSource};
@@ -132,7 +132,7 @@ impl Transport {
     }
 
     /// Sends `call` and reads the whole response.
-    pub(crate) async fn send(&self, call: &Call) -> Result<Answer, Error> {
+    pub(crate) async fn send(&self, call: &Call) -> Result<HttpResponse, Error> {
         let mut others = self.servers.len() - 1;
         loop {
             match self.with_token(call, |token| self.send_once(call, token)).await {
@@ -142,7 +142,7 @@ impl Transport {
         }
     }
 
-    async fn send_once(&self, call: &Call, token: Option<Arc<Issued>>) -> Result<Answer, Error> {
+    async fn send_once(&self, call: &Call, token: Option<Arc<Issued>>) -> Result<HttpResponse, Error> {
         let (index, response) = self.open(call, token.as_deref()).await?;
         let answer = match response {
             Ok(response) => self.read(call, response).await,
@@ -179,13 +179,13 @@ impl Transport {
     }
 
     /// Sends `call` to `server` only; `None` means any server.
-    pub(crate) async fn send_to(&self, server: Option<&Url>, call: &Call) -> Result<Answer, Error> {
+    pub(crate) async fn send_to(&self, server: Option<&Url>, call: &Call) -> Result<HttpResponse, Error> {
         let Some(server) = server else { return self.send(call).await };
         self.with_token(call, |token| self.send_once_to(server, call, true, token)).await
     }
 
     /// Sends `call` to `server` only, which need not lead the partition.
-    pub(crate) async fn send_to_follower(&self, server: &Url, call: &Call) -> Result<Answer, Error> {
+    pub(crate) async fn send_to_follower(&self, server: &Url, call: &Call) -> Result<HttpResponse, Error> {
         self.with_token(call, |token| self.send_once_to(server, call, false, token)).await
     }
 
@@ -195,7 +195,7 @@ impl Transport {
         call: &Call,
         is_direct: bool,
         token: Option<Arc<Issued>>,
-    ) -> Result<Answer, Error> {
+    ) -> Result<HttpResponse, Error> {
         let request = self.request(server, call, token.as_deref())?;
         let request = if is_direct { request.header("route", "direct") } else { request };
         let answer = match request.send().await {
@@ -238,7 +238,7 @@ impl Transport {
         let _ = self.current.compare_exchange(index, next, Ordering::Relaxed, Ordering::Relaxed);
     }
 
-    async fn read(&self, call: &Call, response: Response) -> Result<Answer, Error> {
+    async fn read(&self, call: &Call, response: Response) -> Result<HttpResponse, Error> {
         let status = response.status().as_u16();
         let headers = response.headers().clone();
         let is_success = (200..300).contains(&status);
@@ -251,7 +251,7 @@ impl Transport {
         let limit = if is_success { call.bound } else { ResponseLimit::Bytes(ANSWER_BYTES) };
         let body = self.read_body(call, response, limit).await?;
         if is_success {
-            return Ok(Answer { call: call.describe(), status, headers, body });
+            return Ok(HttpResponse { call: call.describe(), status, headers, body });
         }
         let is_problem =
             headers.get(CONTENT_TYPE).is_some_and(|value| value.as_bytes().starts_with(b"application/problem+json"));
@@ -281,7 +281,7 @@ impl Transport {
             body.extend_from_slice(&part);
             let limit = limit.bytes(&body);
             if body.len() > limit {
-                return Err(Error::Answer {
+                return Err(Error::BadResponse {
                     call: call.describe(),
                     reason: format!("it has more than the {limit} bytes that the answer to this call can have"),
                 });
@@ -367,7 +367,7 @@ fn is_server_failure(error: &Error) -> bool {
         | Error::Input(_)
         | Error::Connect { .. }
         | Error::Certificate { .. }
-        | Error::Answer { .. } => false,
+        | Error::BadResponse { .. } => false,
     }
 }
 
@@ -378,7 +378,7 @@ fn has_expired(problem: &Problem) -> bool {
 /// Whether a node has refused a call unread, as it does during a restart.
 fn is_out_of_service(error: &Error) -> bool {
     let code = error.problem().filter(|_| error.side_effects() == SideEffects::None).and_then(Problem::known_code);
-    matches!(code, Some(ErrorCode::Starting | ErrorCode::Draining | ErrorCode::NodeUnconfirmed))
+    matches!(code, Some(ErrorCode::Starting | ErrorCode::Draining | ErrorCode::NodeLeaseExpired))
 }
 
 /// The error with all its causes.

@@ -23,7 +23,7 @@ use tokio::time::Instant as Deadline;
 
 use super::address::{is_direct, parse_server};
 use super::backoff::deadline;
-use super::call::{Answer, Call, Page};
+use super::call::{Call, HttpResponse, Page};
 use crate::admin::description::{NodeDescription, TopicDescription};
 use crate::error::Error;
 use crate::transport::Transport;
@@ -178,7 +178,7 @@ impl Router {
         let is_numbered = (0_u32..).zip(&described.partitions).all(|(index, partition)| partition.partition == index);
         if described.partitions.is_empty() || !is_numbered {
             let reason = "a topic without partitions, or with some that are not numbered from 0 on";
-            return Err(Error::Answer { call: format!("GET /v1/topics/{topic}"), reason: reason.to_owned() });
+            return Err(Error::BadResponse { call: format!("GET /v1/topics/{topic}"), reason: reason.to_owned() });
         }
         let name: Arc<str> = old.map_or_else(|| topic.into(), |old| Arc::clone(&old.name));
         let route =
@@ -195,9 +195,9 @@ impl Router {
     ) -> Result<(TopicDescription, Vec<NodeDescription>), Error> {
         let mut others = self.transport.servers().len() - 1;
         loop {
-            let timeout = if others > 0 { DESCRIBE_TIMEOUT.min(share(end, others)) } else { Duration::MAX };
+            let timeout = if others > 0 { DESCRIBE_TIMEOUT.min(time_slice(end, others)) } else { Duration::MAX };
             match self.describe(topic, timeout).await {
-                Err(error) if others > 0 && error.may_pass() => others -= 1,
+                Err(error) if others > 0 && error.is_transient() => others -= 1,
                 other => return other,
             }
         }
@@ -223,7 +223,7 @@ impl Router {
     /// If the leader cannot be reached or leads no more, nothing was done, and the call is sent once more to the new
     /// leader. If the leader does not answer, the call fails, and the next call refreshes the route first. All this
     /// stays within the time limit of the call.
-    pub(crate) async fn send_to_leader(&self, topic: &str, partition: u32, call: &Call) -> Result<Answer, Error> {
+    pub(crate) async fn send_to_leader(&self, topic: &str, partition: u32, call: &Call) -> Result<HttpResponse, Error> {
         let limit = self.transport.timeout_of(call);
         let end = deadline(limit);
         let Some(mut route) = self.known(topic) else { return self.transport.send(call).await };
@@ -238,12 +238,12 @@ impl Router {
             Err(error) => error,
         };
         match reaction(&error, leader.is_some()) {
-            Reaction::Fail => return Err(error),
-            Reaction::FailAndRefresh => {
+            RetryAction::Fail => return Err(error),
+            RetryAction::FailAndRefresh => {
                 route.is_doubtful.store(true, Ordering::Relaxed);
                 return Err(error);
             }
-            Reaction::Redirect => {}
+            RetryAction::Redirect => {}
         }
         // If the refresh fails, the first error is more useful.
         let Ok(fresh) = self.refresh_within(topic, Some(&route), end - Deadline::now()).await else {
@@ -254,14 +254,19 @@ impl Router {
     }
 
     /// Sends a read to the follower in the client's rack, or else to the leader.
-    pub(crate) async fn send_to_replica(&self, topic: &str, partition: u32, call: &Call) -> Result<Answer, Error> {
+    pub(crate) async fn send_to_replica(
+        &self,
+        topic: &str,
+        partition: u32,
+        call: &Call,
+    ) -> Result<HttpResponse, Error> {
         let avoided = || self.avoided.lock();
         let follower = self.known(topic).and_then(|route| route.followers.get(&partition).cloned());
         if let Some(follower) =
             follower.filter(|follower| avoided().get(follower).is_none_or(|since| since.elapsed() > AVOID_TIME))
         {
             match self.transport.send_to_follower(&follower, call).await {
-                Err(error) if reaction(&error, true) != Reaction::Fail => {
+                Err(error) if reaction(&error, true) != RetryAction::Fail => {
                     _ = avoided().insert(follower, Instant::now())
                 }
                 answer => return answer,
@@ -270,7 +275,7 @@ impl Router {
         self.send_to_leader(topic, partition, call).await
     }
 
-    async fn send_until(&self, end: Deadline, server: Option<&Url>, call: &Call) -> Result<Answer, Error> {
+    async fn send_until(&self, end: Deadline, server: Option<&Url>, call: &Call) -> Result<HttpResponse, Error> {
         tokio::time::timeout_at(end, self.transport.send_to(server, call)).await.unwrap_or_else(|_| {
             self.transport.skip_server(server);
             Err(Error::Timeout(self.transport.timeout_of(call)))
@@ -279,13 +284,13 @@ impl Router {
 }
 
 /// Divides the remaining time between the server that is asked now and `others`.
-fn share(end: Deadline, others: usize) -> Duration {
+fn time_slice(end: Deadline, others: usize) -> Duration {
     (end - Deadline::now()) / u32::try_from(others + 1).unwrap_or(u32::MAX)
 }
 
 /// What to do after a call has failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Reaction {
+enum RetryAction {
     /// The leader is not the cause.
     Fail,
     /// The call may have had an effect, so it is not repeated. The next call refreshes the route.
@@ -294,22 +299,24 @@ enum Reaction {
     Redirect,
 }
 
-fn reaction(error: &Error, had_leader: bool) -> Reaction {
+fn reaction(error: &Error, had_leader: bool) -> RetryAction {
     match error {
         // A client behind a proxy may not trust the authority of the nodes.
-        Error::Connect { .. } | Error::Certificate { .. } if had_leader => Reaction::Redirect,
+        Error::Connect { .. } | Error::Certificate { .. } if had_leader => RetryAction::Redirect,
         Error::Problem(problem)
             if problem.status == Some(421) || problem.known_code() == Some(ErrorCode::NotLeader) =>
         {
-            Reaction::Redirect
+            RetryAction::Redirect
         }
-        Error::Problem(problem) if had_leader && problem.known_code() == Some(ErrorCode::NodeUnconfirmed) => {
-            Reaction::Redirect
+        Error::Problem(problem) if had_leader && problem.known_code() == Some(ErrorCode::NodeLeaseExpired) => {
+            RetryAction::Redirect
         }
         // An overloaded leader still leads.
-        Error::Problem(problem) if problem.known_code() == Some(ErrorCode::Overloaded) => Reaction::Fail,
-        Error::Problem(problem) if had_leader && matches!(problem.status, Some(502..=504)) => Reaction::FailAndRefresh,
-        Error::Timeout(_) | Error::Broken(_) if had_leader => Reaction::FailAndRefresh,
+        Error::Problem(problem) if problem.known_code() == Some(ErrorCode::Overloaded) => RetryAction::Fail,
+        Error::Problem(problem) if had_leader && matches!(problem.status, Some(502..=504)) => {
+            RetryAction::FailAndRefresh
+        }
+        Error::Timeout(_) | Error::Broken(_) if had_leader => RetryAction::FailAndRefresh,
         Error::Connect { .. }
         | Error::Problem(_)
         | Error::Timeout(_)
@@ -317,7 +324,7 @@ fn reaction(error: &Error, had_leader: bool) -> Reaction {
         | Error::Address { .. }
         | Error::Certificate { .. }
         | Error::Input(_)
-        | Error::Answer { .. } => Reaction::Fail,
+        | Error::BadResponse { .. } => RetryAction::Fail,
     }
 }
 
@@ -399,25 +406,29 @@ mod tests {
     fn reactions() {
         let connect = || Error::Connect { addresses: String::new(), reason: String::new() };
         for (error, with_leader, without) in [
-            (connect(), Reaction::Redirect, Reaction::Fail),
-            (Error::Certificate { address: String::new(), reason: String::new() }, Reaction::Redirect, Reaction::Fail),
-            (problem(421, "not-leader"), Reaction::Redirect, Reaction::Redirect),
-            (problem(421, Problem::FOREIGN), Reaction::Redirect, Reaction::Redirect),
-            (Error::Timeout(Duration::ZERO), Reaction::FailAndRefresh, Reaction::Fail),
-            (Error::Broken(String::new()), Reaction::FailAndRefresh, Reaction::Fail),
-            (problem(502, Problem::FOREIGN), Reaction::FailAndRefresh, Reaction::Fail),
-            (problem(503, "draining"), Reaction::FailAndRefresh, Reaction::Fail),
-            (problem(503, "overloaded"), Reaction::Fail, Reaction::Fail),
-            (problem(504, Problem::FOREIGN), Reaction::FailAndRefresh, Reaction::Fail),
-            (problem(404, "topic-not-found"), Reaction::Fail, Reaction::Fail),
-            (problem(500, "internal-error"), Reaction::Fail, Reaction::Fail),
-            (Error::Input(String::new()), Reaction::Fail, Reaction::Fail),
-            (Error::Answer { call: String::new(), reason: String::new() }, Reaction::Fail, Reaction::Fail),
+            (connect(), RetryAction::Redirect, RetryAction::Fail),
+            (
+                Error::Certificate { address: String::new(), reason: String::new() },
+                RetryAction::Redirect,
+                RetryAction::Fail,
+            ),
+            (problem(421, "not-leader"), RetryAction::Redirect, RetryAction::Redirect),
+            (problem(421, Problem::FOREIGN), RetryAction::Redirect, RetryAction::Redirect),
+            (Error::Timeout(Duration::ZERO), RetryAction::FailAndRefresh, RetryAction::Fail),
+            (Error::Broken(String::new()), RetryAction::FailAndRefresh, RetryAction::Fail),
+            (problem(502, Problem::FOREIGN), RetryAction::FailAndRefresh, RetryAction::Fail),
+            (problem(503, "draining"), RetryAction::FailAndRefresh, RetryAction::Fail),
+            (problem(503, "overloaded"), RetryAction::Fail, RetryAction::Fail),
+            (problem(504, Problem::FOREIGN), RetryAction::FailAndRefresh, RetryAction::Fail),
+            (problem(404, "topic-not-found"), RetryAction::Fail, RetryAction::Fail),
+            (problem(500, "internal-error"), RetryAction::Fail, RetryAction::Fail),
+            (Error::Input(String::new()), RetryAction::Fail, RetryAction::Fail),
+            (Error::BadResponse { call: String::new(), reason: String::new() }, RetryAction::Fail, RetryAction::Fail),
         ] {
             assert_eq!((reaction(&error, true), reaction(&error, false)), (with_leader, without), "{error:?}");
             let is_certain = error.side_effects() == tidegate_types::SideEffects::None
                 || matches!(&error, Error::Problem(p) if p.status == Some(421));
-            assert!(reaction(&error, true) != Reaction::Redirect || is_certain, "{error:?}");
+            assert!(reaction(&error, true) != RetryAction::Redirect || is_certain, "{error:?}");
         }
     }
 

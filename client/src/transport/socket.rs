@@ -167,5 +167,5 @@ fn closed(close: &CloseFrame) -> Error {
 
 pub(crate) fn parse<T: serde::de::DeserializeOwned>(json: &str) -> Result<T, Error> {
     serde_json::from_str(json)
-        .map_err(|error| Error::Answer { call: "GET /v1/ws".to_owned(), reason: error.to_string() })
+        .map_err(|error| Error::BadResponse { call: "GET /v1/ws".to_owned(), reason: error.to_string() })
 }

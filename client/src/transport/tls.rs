@@ -42,7 +42,7 @@ pub(crate) fn config(needs_tls: bool, certificates: &Certificates) -> Result<Cli
         .map_err(refuse)?;
     let builder = match &certificates.authorities {
         Some(pem) => {
-            builder.dangerous().with_custom_certificate_verifier(Arc::new(GivenAuthorities::new(pem, provider)?))
+            builder.dangerous().with_custom_certificate_verifier(Arc::new(CustomCaVerifier::new(pem, provider)?))
         }
         None if needs_tls => builder.with_platform_verifier().map_err(refuse)?,
         None => builder.with_root_certificates(RootCertStore::empty()),
@@ -81,12 +81,12 @@ fn parse_own(chain: &[u8], key: &Secret) -> Result<(Vec<CertificateDer<'static>>
 /// use them. It also refuses a certificate that an authority signed which is not given. But the user has named exactly
 /// this certificate.
 #[derive(Debug)]
-struct GivenAuthorities {
+struct CustomCaVerifier {
     web_pki: Arc<WebPkiServerVerifier>,
     given: Vec<CertificateDer<'static>>,
 }
 
-impl GivenAuthorities {
+impl CustomCaVerifier {
     fn new(pem: &[u8], provider: Arc<CryptoProvider>) -> Result<Self, Error> {
         let refuse = |reason: &dyn std::fmt::Display| {
             Error::Input(format!("the certificates of the authorities are not valid: {reason}"))
@@ -117,7 +117,7 @@ fn is_about_origin(error: &rustls::Error) -> bool {
     }
 }
 
-impl ServerCertVerifier for GivenAuthorities {
+impl ServerCertVerifier for CustomCaVerifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
@@ -265,7 +265,7 @@ z3nuVPxebHOr11QCIHGuwxcwCZLjRmFtlS1Iey5ytBGxDno+m6fhlOXHmcDf
     #[test]
     fn a_certificate_of_an_unknown_authority() {
         let given =
-            GivenAuthorities::new(SIGNED[0].as_bytes(), Arc::new(rustls::crypto::ring::default_provider())).unwrap();
+            CustomCaVerifier::new(SIGNED[0].as_bytes(), Arc::new(rustls::crypto::ring::default_provider())).unwrap();
         let verify = |pem: &str, name: &'static str, second| {
             let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
             let name = ServerName::try_from(name).unwrap();

@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use bytes::Bytes;
 use serde_json::json;
 use tidegate_types::producer_id::sequences_behind;
-use tidegate_types::{ProducerStamp, StoredBatches};
+use tidegate_types::{ProducerSequence, StoredBatches};
 
 use super::{Says, asks_for_identity, cluster, identity, problem, topic_of};
 
@@ -23,7 +23,7 @@ pub(crate) struct Partitions {
 pub(crate) struct Part {
     pub(crate) log: Vec<String>,
     /// The stamp of each batch.
-    pub(crate) stamps: Vec<ProducerStamp>,
+    pub(crate) sequences: Vec<ProducerSequence>,
     pub(crate) producers: HashMap<i64, Known>,
     /// The number of requests.
     pub(crate) requests: usize,
@@ -67,7 +67,7 @@ impl Part {
         let batch = StoredBatches::new(body.clone()).next().unwrap().unwrap();
         batch.verify().unwrap();
         assert_eq!(batch.header.total_bytes(), body.len(), "one batch a request");
-        let stamp = batch.header.producer().expect("a batch says who wrote it");
+        let producer = batch.header.producer().expect("a batch says who wrote it");
         let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
         let values: Vec<String> =
             batch.records().unwrap().iter().map(|record| text(record.unwrap().value.unwrap())).collect();
@@ -77,25 +77,25 @@ impl Part {
             let answer = json!({"code": "record-rejected", "status": 422, "retryable": false, "side_effects": "none", "errors": errors});
             return Says::Json(422, answer);
         }
-        let known = self.producers.entry(stamp.id).or_insert_with(|| Known { epoch: -1, ..Known::default() });
+        let known = self.producers.entry(producer.id).or_insert_with(|| Known { epoch: -1, ..Known::default() });
         if known.epoch == -1 {
-            *known = Known { epoch: stamp.epoch, next: stamp.sequence, ..Known::default() };
+            *known = Known { epoch: producer.epoch, next: producer.sequence, ..Known::default() };
         }
-        if stamp.epoch < known.epoch {
+        if producer.epoch < known.epoch {
             return problem(409, "producer-fenced", false, "none");
         }
-        if stamp.epoch > known.epoch {
-            if stamp.sequence != 0 {
+        if producer.epoch > known.epoch {
+            if producer.sequence != 0 {
                 return problem(409, "sequence-gap", false, "none");
             }
-            *known = Known { epoch: stamp.epoch, ..Known::default() };
+            *known = Known { epoch: producer.epoch, ..Known::default() };
         }
-        if stamp.sequence != known.next {
-            if sequences_behind(stamp.sequence, known.next).is_none() {
+        if producer.sequence != known.next {
+            if sequences_behind(producer.sequence, known.next).is_none() {
                 return problem(409, "sequence-gap", false, "none");
             }
             let same =
-                known.last.iter().find(|(sequence, count, _)| (*sequence, *count) == (stamp.sequence, values.len()));
+                known.last.iter().find(|(sequence, count, _)| (*sequence, *count) == (producer.sequence, values.len()));
             let duplicate = |answer| Says::With(("producer-duplicate", "true".to_owned()), 200, answer);
             return duplicate(match same {
                 Some((_, count, base)) => {
@@ -105,12 +105,12 @@ impl Part {
             });
         }
         let base = self.log.len() as u64;
-        known.next = stamp.advanced_by(u32::try_from(values.len()).unwrap()).sequence;
-        known.last.push_back((stamp.sequence, values.len(), base));
+        known.next = producer.advanced_by(u32::try_from(values.len()).unwrap()).sequence;
+        known.last.push_back((producer.sequence, values.len(), base));
         if known.last.len() > 5 {
             known.last.pop_front();
         }
-        self.stamps.push(stamp);
+        self.sequences.push(producer);
         self.log.extend(values);
         Says::Json(200, json!({"base_offset": base, "last_offset": self.log.len() - 1, "durability": "fsync"}))
     }

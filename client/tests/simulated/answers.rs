@@ -44,7 +44,7 @@ async fn responses_are_limited() {
         ];
         let grown = resident_bytes().saturating_sub(before);
         for error in errors {
-            assert!(matches!(&error, Error::Answer { reason, .. } if reason.contains("more than the")), "{error}");
+            assert!(matches!(&error, Error::BadResponse { reason, .. } if reason.contains("more than the")), "{error}");
         }
         assert!(grown < 100 << 20, "memory grew by {grown} bytes");
     }
@@ -65,7 +65,7 @@ async fn large_batch() {
     let fetch = |offset| Fetch { max_bytes: Some(1 << 20), ..Fetch::from_offset(offset) };
     assert_eq!(fake.client().fetch_batches("t", 0, &fetch(0)).await.unwrap().bytes, large);
     let error = fake.client().fetch_batches("t", 0, &fetch(1)).await.unwrap_err();
-    assert!(matches!(error, Error::Answer { .. }), "{error}");
+    assert!(matches!(error, Error::BadResponse { .. }), "{error}");
 }
 
 /// A damaged, incomplete or inconsistent response is an error. None of its records is returned, and the request is not
@@ -96,11 +96,11 @@ async fn damaged_responses() {
         })
         .await;
         let error = fake.client().fetch_batches("t", 0, &Fetch::from_offset(0)).await.unwrap_err();
-        assert!(matches!(error, Error::Answer { .. }), "{number}: {error}");
+        assert!(matches!(error, Error::BadResponse { .. }), "{number}: {error}");
         let mut consumer = fake.client().consumer().topic("t").until(Until::Latest).build().await.unwrap();
         let told =
             tokio::time::timeout(Duration::from_secs(10), consumer.next()).await.expect("it does not ask for ever");
-        assert!(matches!(told.unwrap_err().error, Error::Answer { .. }), "{number}");
+        assert!(matches!(told.unwrap_err().error, Error::BadResponse { .. }), "{number}");
         assert_eq!((consumer.position("t", 0), *fetches.lock()), (Some(0), 2), "{number}");
         assert!(consumer.next().await.unwrap().is_none(), "{number}: told once");
     }
@@ -130,7 +130,7 @@ async fn inconsistent_pages() {
         let fake = Fake::start(move |_: &str, _: &[u8]| Says::Json(200, answer.clone())).await;
         let fetched = fake.client().fetch("t", 0, &Fetch::from_offset(4)).await;
         assert!(
-            fetched.is_ok() == is_good && matches!(&fetched, Ok(_) | Err(Error::Answer { .. })),
+            fetched.is_ok() == is_good && matches!(&fetched, Ok(_) | Err(Error::BadResponse { .. })),
             "{page}: {fetched:?}"
         );
     }
@@ -184,7 +184,7 @@ async fn errors_come_last() {
 
 /// Every request has its partition's share of the prefetch, from the first one on.
 #[tokio::test]
-async fn shares_of_the_prefetch() {
+async fn the_prefetch_is_divided() {
     let asked = Arc::new(Mutex::new(Vec::new()));
     let seen = Arc::clone(&asked);
     let fake = Fake::start(move |line: &str, _: &[u8]| match line {

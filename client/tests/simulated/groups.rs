@@ -65,7 +65,7 @@ impl Group {
 /// A removed member joins again without its seeks and pauses. Only its first join replaces another client with its
 /// instance id.
 #[tokio::test]
-async fn removed_members_begin_anew() {
+async fn removed_members_start_over() {
     let group = Group::start().await;
     let mut member = group.member().await;
     assert_eq!(group.requests.lock()[0].1["takeover"], true);
@@ -155,13 +155,13 @@ async fn unusable_batches_are_polled_again() {
     let sound = encode(NewRecord::text("v"), Codec::None);
     let mut damaged = sound.to_vec();
     *damaged.last_mut().unwrap() ^= 1;
-    let packed = encode(NewRecord::bytes(vec![0; 1_000_000]), Codec::Zstd);
-    let large = (0..9_u64).flat_map(|offset| [&offset.to_be_bytes(), &packed[8..]].concat()).collect::<Vec<_>>();
+    let compressed = encode(NewRecord::bytes(vec![0; 1_000_000]), Codec::Zstd);
+    let large = (0..9_u64).flat_map(|offset| [&offset.to_be_bytes(), &compressed[8..]].concat()).collect::<Vec<_>>();
 
     let bytes = sound.len();
     for (answer, polls) in [
         (polled_batches(&sound, bytes, 1), 1),
-        (polled_batches(&large[..packed.len() * 8], packed.len() * 8, 8), 1),
+        (polled_batches(&large[..compressed.len() * 8], compressed.len() * 8, 8), 1),
         (polled_batches(&damaged, bytes, 1), 2),
         (polled_batches(&sound[..bytes - 1], bytes - 1, 1), 2),
         (polled_batches(&sound, bytes + 1, 1), 2),

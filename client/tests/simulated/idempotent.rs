@@ -70,10 +70,10 @@ async fn exactly_once() {
         let wanted: Vec<String> = (0..COUNT).filter(|n| n % PARTITIONS == place).map(|n| n.to_string()).collect();
         assert_eq!(part.log, wanted);
         assert!(
-            part.requests > part.stamps.len() + 10,
+            part.requests > part.sequences.len() + 10,
             "{} requests for {} batches: hardly anything failed",
             part.requests,
-            part.stamps.len()
+            part.sequences.len()
         );
     }
     assert_eq!(world.ids, 1, "one id does for all partitions");
@@ -179,7 +179,8 @@ async fn new_epoch_behind_a_refused_record() {
     assert_eq!(failed, [(3, SideEffects::None)]);
     let world = world.lock();
     assert_eq!(world.parts[0].log, ["0", "1", "2", "4", "5"]);
-    let numbers: Vec<_> = world.parts[0].stamps.iter().map(|stamp| (stamp.id, stamp.epoch, stamp.sequence)).collect();
+    let numbers: Vec<_> =
+        world.parts[0].sequences.iter().map(|producer| (producer.id, producer.epoch, producer.sequence)).collect();
     assert_eq!(numbers, [(1, 0, 0), (1, 1, 0)]);
 }
 
@@ -296,8 +297,11 @@ async fn partition_without_its_end() {
     for value in ["c", "d"] {
         send(&producer, value).await.unwrap();
     }
-    let numbers: Vec<_> =
-        world.lock().parts[0].stamps.iter().map(|stamp| (stamp.id, stamp.epoch, stamp.sequence)).collect();
+    let numbers: Vec<_> = world.lock().parts[0]
+        .sequences
+        .iter()
+        .map(|producer| (producer.id, producer.epoch, producer.sequence))
+        .collect();
     assert_eq!(numbers, [(1, 0, 0), (1, 0, 1), (1, 1, 0), (1, 1, 1)]);
 }
 
@@ -324,7 +328,7 @@ async fn early_batches_keep_their_sequences() {
         assert_eq!(delivery.await.unwrap().offset, n as u64);
     }
     let world = world.lock();
-    let numbers: Vec<_> = world.parts[0].stamps.iter().map(|stamp| (stamp.epoch, stamp.sequence)).collect();
+    let numbers: Vec<_> = world.parts[0].sequences.iter().map(|producer| (producer.epoch, producer.sequence)).collect();
     assert_eq!(numbers, [(0, 0), (0, 1), (0, 2), (0, 3), (0, 4)]);
     assert!(producer.metrics().retries > 1, "others came too early");
 }
@@ -354,7 +358,7 @@ async fn old_duplicates() {
     };
     let (fake, _) = node(1, nowhere).await;
     let error = send(&fake.client().producer().build().unwrap(), "a").await.unwrap_err();
-    assert!(matches!(error.cause(), Some(Error::Answer { .. })), "{error}");
+    assert!(matches!(error.cause(), Some(Error::BadResponse { .. })), "{error}");
     assert_eq!(error.side_effects(), SideEffects::Possible);
 }
 
@@ -379,6 +383,6 @@ async fn ids_and_names() {
             Some(Says::Json(201, json!({"producer_id": id, "epoch": epoch})))
         };
         let (fake, _) = node(1, says).await;
-        assert!(matches!(fake.client().init_producer().await, Err(Error::Answer { .. })), "{id} {epoch}");
+        assert!(matches!(fake.client().init_producer().await, Err(Error::BadResponse { .. })), "{id} {epoch}");
     }
 }

@@ -268,7 +268,7 @@ async fn inconsistent_acknowledgements() {
         tidegate_client::batch::encode(&[NewRecord::text("x").timestamp(1)], tidegate_types::Codec::None).unwrap();
     for _ in 0..count {
         let error = producer.send("t", NewRecord::text("x")).await.unwrap().await.unwrap_err();
-        assert!(matches!(error.cause(), Some(Error::Answer { .. })), "{error}");
+        assert!(matches!(error.cause(), Some(Error::BadResponse { .. })), "{error}");
         assert_eq!(error.side_effects(), SideEffects::Possible);
     }
     for _ in 0..count {
@@ -276,15 +276,15 @@ async fn inconsistent_acknowledgements() {
             .produce_batches("t", 0, batch.clone(), &tidegate_client::ProduceOptions::default())
             .await
             .unwrap_err();
-        assert!(matches!(error, Error::Answer { .. }), "{error}");
+        assert!(matches!(error, Error::BadResponse { .. }), "{error}");
     }
 }
 
 /// After a server fails, the next call goes to the next server.
 #[tokio::test]
 async fn failing_server() {
-    type Trouble = fn() -> Says;
-    let troubles: [Trouble; 5] = [
+    type Failure = fn() -> Says;
+    let failures: [Failure; 5] = [
         || Says::Silence,
         || Says::End,
         || problem(503, "leader-unavailable", true, "none"),
@@ -293,20 +293,20 @@ async fn failing_server() {
     ];
     let world = Arc::new(Mutex::new(World { leader: 1, ..World::default() }));
     let good = node(1, &world).await;
-    for (number, trouble) in troubles.into_iter().enumerate() {
-        let bad = Fake::start(move |_: &str, _: &[u8]| trouble()).await;
+    for (number, failure) in failures.into_iter().enumerate() {
+        let bad = Fake::start(move |_: &str, _: &[u8]| failure()).await;
         let client =
             || Client::builder(&bad.url()).server(&good.url()).timeout(Duration::from_millis(300)).build().unwrap();
         let plain = client();
         plain.describe_topic("t").await.unwrap_err();
-        plain.describe_topic("t").await.unwrap_or_else(|error| panic!("trouble {number}: {error}"));
+        plain.describe_topic("t").await.unwrap_or_else(|error| panic!("failure {number}: {error}"));
         plain.describe_topic("t").await.unwrap();
         // Requests for the route are repeated on other servers, so already the first send finds the working one.
         let producer = client().producer().max_block(Duration::from_secs(5)).build().unwrap();
         assert_eq!(
             producer.send("t", NewRecord::text("x")).await.unwrap().await.unwrap().offset,
             7,
-            "trouble {number}"
+            "failure {number}"
         );
         assert_eq!(writers(&world), [1]);
     }
@@ -408,7 +408,7 @@ async fn deleted_topic_blocks_no_other() {
 #[tokio::test]
 async fn a_node_out_of_service_is_passed() {
     let working = Fake::start(|_, _| offsets(5)).await;
-    for code in ["starting", "draining", "node-unconfirmed"] {
+    for code in ["starting", "draining", "node-lease-expired"] {
         let resting = Fake::start(move |_, _| problem(503, code, true, "none")).await;
         let client = Client::new(&format!("{}, {}", resting.url(), working.url())).unwrap();
         client.offsets("t", 0, None).await.unwrap();

@@ -38,7 +38,7 @@ async fn errors_cover_all_attempts() {
         (vec![problem(409, "transaction-conflict", true, "none"), forbidden()], "forbidden", SideEffects::None),
         (vec![Says::End, forbidden()], "forbidden", SideEffects::Possible),
         (vec![Says::End, problem(409, "offset-mismatch", false, "none")], "offset-mismatch", SideEffects::None),
-        (vec![committed()], "unexpected-answer", SideEffects::Possible),
+        (vec![committed()], "unexpected-response", SideEffects::Possible),
     ] {
         let (fake, _bodies) = server(responses).await;
         let error = fake.client().execute(&step(), &TransactionOptions::default()).await.unwrap_err();

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
-use tidegate_client::{Client, Followed, Follower, GroupConsumer, GroupGap};
+use tidegate_client::{Client, FollowEvent, Follower, GroupConsumer, GroupGap};
 use tokio::time::Instant;
 
 use crate::failure::Failure;
 use crate::record::position::PositionArgument;
 use crate::record::read::{Event, Reader};
-use crate::record::show::Show;
+use crate::record::show::RecordOutput;
 use crate::terminal::numbers::gap;
 use crate::terminal::output::Output;
 
@@ -27,11 +27,11 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(2);
 pub fn copy<'a>(
     reader: &'a mut Reader,
     output: &'a Output,
-    show: &'a mut Show<'_>,
+    show: &'a mut RecordOutput<'_>,
     limit: Option<u64>,
 ) -> LocalBoxFuture<'a, Result<(), Failure>> {
     Box::pin(async move {
-        let is_complete = |show: &Show<'_>| limit.is_some_and(|limit| show.written() >= limit);
+        let is_complete = |show: &RecordOutput<'_>| limit.is_some_and(|limit| show.written() >= limit);
         let mut is_retrying = false;
         while !is_complete(show) {
             let event = match reader.next_event().now_or_never() {
@@ -66,7 +66,7 @@ pub fn copy<'a>(
 
 /// What a member reads.
 #[derive(Debug)]
-pub struct Reading<'a> {
+pub struct GroupSource<'a> {
     pub group: &'a str,
     pub topic: &'a str,
     pub filter: Option<&'a str>,
@@ -81,9 +81,9 @@ pub struct Reading<'a> {
 pub fn copy_from_group<'a>(
     client: &'a Client,
     consumer: &'a mut GroupConsumer,
-    reading: &'a Reading<'_>,
+    reading: &'a GroupSource<'_>,
     output: &'a Output,
-    show: &'a mut Show<'_>,
+    show: &'a mut RecordOutput<'_>,
 ) -> LocalBoxFuture<'a, Result<(), Failure>> {
     Box::pin(async move {
         let mut has_joined = false;
@@ -107,7 +107,7 @@ pub fn copy_from_group<'a>(
             let started = Instant::now();
             let polled = match consumer.poll(wait).await {
                 Ok(polled) => polled,
-                Err(error) if has_joined && error.may_pass() => {
+                Err(error) if has_joined && error.is_transient() => {
                     let since = failing_since.unwrap_or(started);
                     if !reading.follow && since.elapsed() >= RETRY_TIMEOUT {
                         return Err(error.into());
@@ -145,7 +145,7 @@ pub fn copy_from_group<'a>(
 pub fn follow<'a>(
     mut follower: Follower,
     output: &'a Output,
-    show: &'a mut Show<'_>,
+    show: &'a mut RecordOutput<'_>,
 ) -> LocalBoxFuture<'a, Result<(), Failure>> {
     Box::pin(async move {
         let mut is_retrying = false;
@@ -154,11 +154,11 @@ pub fn follow<'a>(
             let followed = follower.next().await;
             let was_retrying = std::mem::replace(&mut is_retrying, followed.is_err());
             match followed {
-                Ok(Followed::Records(records)) => records.iter().try_for_each(|record| show.record(record))?,
-                Ok(Followed::Gap { partition, from, to }) => {
+                Ok(FollowEvent::Records(records)) => records.iter().try_for_each(|record| show.record(record))?,
+                Ok(FollowEvent::Gap { partition, from, to }) => {
                     output.note(&format!("partition {partition}: {}", gap(from, to)))
                 }
-                Err(error) if error.may_pass() => {
+                Err(error) if error.is_transient() => {
                     if !was_retrying {
                         output.note(&format!("{error}; trying again"));
                     }

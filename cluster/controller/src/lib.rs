@@ -10,7 +10,7 @@
 //! | [`quorum`] | the metadata quorum; only this module uses openraft |
 //!
 //! [`MetadataQuorum`]: tidegate_model::metadata::quorum::MetadataQuorum
-//! [`ControllerHandle`]: tidegate_cluster::controller::ControllerHandle
+//! [`ControllerHandle`]: tidegate_cluster::membership::controller::ControllerHandle
 
 pub mod quorum;
 pub mod rebuild;

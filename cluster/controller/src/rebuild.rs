@@ -29,7 +29,7 @@ pub async fn rebuild(
 ) -> Result<(), QuorumError> {
     let config = RaftConfig {
         peer_address: None,
-        first_start: Bootstrap::Found { cluster_id: lost.cluster_id(), secret },
+        first_start: Bootstrap::NewCluster { cluster_id: lost.cluster_id(), secret },
         timings: RaftTimeouts::default(),
         compaction: RaftSnapshotPolicy::default(),
     };

@@ -6,7 +6,7 @@
 //!   each partition: distance from the one before, next offset, leader epoch (LEB128)
 //! ```
 //!
-//! With the flag [`HAS_FLOORS`], each partition also has the distance from its next offset up to its tombstone floor.
+//! With the flag [`HAS_HORIZONS`], each partition also has the distance from its next offset up to its tombstone floor.
 
 use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 use twox_hash::XxHash3_64;
@@ -18,7 +18,7 @@ use crate::metadata::image::Topic;
 const KIND: u8 = 2;
 const IS_WHOLE: u8 = 1;
 const IS_IN_STATE: u8 = 2;
-const HAS_FLOORS: u8 = 4;
+const HAS_HORIZONS: u8 = 4;
 const CHECKSUM_BYTES: usize = 4;
 
 /// How far a reader is in a partition.
@@ -34,7 +34,7 @@ pub struct LogPosition {
     pub epoch: LeaderEpoch,
     /// The reader needs no tombstone below this offset: it has not got the values that they delete, or it was told of
     /// their removal.
-    pub tombstone_floor: Offset,
+    pub tombstone_horizon: Offset,
 }
 
 /// Why a reader does not simply go on.
@@ -96,10 +96,10 @@ impl TopicCursor {
     /// The bytes of the cursor.
     pub fn encode(&self, topic: TopicId) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(32 + 8 * self.positions.len());
-        let has_floors = self.positions.iter().any(|at| at.tombstone_floor > at.next_offset);
+        let has_horizons = self.positions.iter().any(|at| at.tombstone_horizon > at.next_offset);
         let flags = u8::from(self.is_whole) * IS_WHOLE
             + u8::from(self.is_in_state) * IS_IN_STATE
-            + u8::from(has_floors) * HAS_FLOORS;
+            + u8::from(has_horizons) * HAS_HORIZONS;
         bytes.extend([KIND, flags]);
 
         let mut expected = 0;
@@ -107,12 +107,12 @@ impl TopicCursor {
             put(&mut bytes, u64::from(at.partition.get() - expected));
             put(&mut bytes, at.next_offset.get());
             put(&mut bytes, u64::try_from(at.epoch.get()).unwrap_or(0));
-            if has_floors {
-                put_floor(&mut bytes, at.tombstone_floor, at.next_offset);
+            if has_horizons {
+                put_horizon(&mut bytes, at.tombstone_horizon, at.next_offset);
             }
             expected = at.partition.get() + 1;
         }
-        seal(bytes, topic.get().as_bytes())
+        add_checksum(bytes, topic.get().as_bytes())
     }
 
     /// Reads a cursor of `topic`, or of a topic from which that one was restored.
@@ -145,7 +145,7 @@ impl TopicCursor {
                 partition: at.partition,
                 next_offset,
                 epoch,
-                tombstone_floor: kept(at.tombstone_floor),
+                tombstone_horizon: kept(at.tombstone_horizon),
             };
         }
         Ok(ResumedCursor { cursor, gaps })
@@ -153,7 +153,9 @@ impl TopicCursor {
 
     /// Reads a cursor that is sealed with `topic`. Its partitions need not exist.
     fn decode(bytes: &[u8], topic: TopicId) -> Result<Self, InvalidCursor> {
-        let [KIND, flags @ 0..8, rest @ ..] = unseal(bytes, topic.get().as_bytes())? else { return Err(InvalidCursor) };
+        let [KIND, flags @ 0..8, rest @ ..] = strip_checksum(bytes, topic.get().as_bytes())? else {
+            return Err(InvalidCursor);
+        };
         let mut rest = rest;
         let mut positions = Vec::new();
         let mut expected = 0_u16;
@@ -162,14 +164,14 @@ impl TopicCursor {
             expected = index.checked_add(1).ok_or(InvalidCursor)?;
             let next_offset = Offset::new(take(&mut rest)?).ok_or(InvalidCursor)?;
             let epoch = LeaderEpoch::new(number(&mut rest)?);
-            let tombstone_floor =
-                if flags & HAS_FLOORS == 0 { Offset::ZERO } else { take_floor(&mut rest, next_offset)? };
+            let tombstone_horizon =
+                if flags & HAS_HORIZONS == 0 { Offset::ZERO } else { take_horizon(&mut rest, next_offset)? };
             positions.push(LogPosition {
                 topic,
                 partition: PartitionIndex::new(index.into()),
                 next_offset,
                 epoch,
-                tombstone_floor,
+                tombstone_horizon,
             });
         }
         Ok(Self { is_whole: flags & IS_WHOLE != 0, is_in_state: flags & IS_IN_STATE != 0, positions })
@@ -178,13 +180,13 @@ impl TopicCursor {
 
 /// Appends a checksum. It finds cursors that were cut short, changed by mistake, or mixed up. It is no protection: a
 /// client may read what it may ask for.
-pub fn seal(mut fields: Vec<u8>, owner: &[u8]) -> Vec<u8> {
+pub fn add_checksum(mut fields: Vec<u8>, owner: &[u8]) -> Vec<u8> {
     fields.extend(checksum(&fields, owner));
     fields
 }
 
 /// Checks the checksum, and returns the bytes before it.
-pub fn unseal<'b>(bytes: &'b [u8], owner: &[u8]) -> Result<&'b [u8], InvalidCursor> {
+pub fn strip_checksum<'b>(bytes: &'b [u8], owner: &[u8]) -> Result<&'b [u8], InvalidCursor> {
     let (fields, stated) = bytes.split_last_chunk().ok_or(InvalidCursor)?;
     if *stated == checksum(fields, owner) { Ok(fields) } else { Err(InvalidCursor) }
 }
@@ -219,11 +221,11 @@ pub fn take(rest: &mut &[u8]) -> Result<u64, InvalidCursor> {
 }
 
 /// A floor that the reader has passed means nothing, and is read back as 0.
-pub fn put_floor(bytes: &mut Vec<u8>, floor: Offset, next: Offset) {
-    put(bytes, floor.get().saturating_sub(next.get()));
+pub fn put_horizon(bytes: &mut Vec<u8>, horizon: Offset, next: Offset) {
+    put(bytes, horizon.get().saturating_sub(next.get()));
 }
 
-pub fn take_floor(rest: &mut &[u8], next: Offset) -> Result<Offset, InvalidCursor> {
+pub fn take_horizon(rest: &mut &[u8], next: Offset) -> Result<Offset, InvalidCursor> {
     match take(rest)? {
         0 => Ok(Offset::ZERO),
         distance => next.checked_add(distance).ok_or(InvalidCursor),
@@ -251,7 +253,7 @@ mod tests {
             partition,
             next_offset,
             epoch: LeaderEpoch::new(epoch),
-            tombstone_floor: Offset::ZERO,
+            tombstone_horizon: Offset::ZERO,
         }
     }
 
@@ -278,9 +280,9 @@ mod tests {
             (is_whole, is_in_state) in any::<(bool, bool)>(),
             at in prop::collection::btree_map(0..10_000_u32, (0..1_u64 << 53, 0..i32::MAX, 0..1_u64 << 53), 0..9),
         ) {
-            let positions = at.into_iter().map(|(partition, (offset, epoch, floor))| {
-                let tombstone_floor = Offset::new(floor).filter(|_| floor > offset).unwrap_or_default();
-                LogPosition { tombstone_floor, ..position(partition, offset, epoch) }
+            let positions = at.into_iter().map(|(partition, (offset, epoch, horizon))| {
+                let tombstone_horizon = Offset::new(horizon).filter(|_| horizon > offset).unwrap_or_default();
+                LogPosition { tombstone_horizon, ..position(partition, offset, epoch) }
             });
             let cursor = TopicCursor { is_whole, is_in_state, positions: positions.collect() };
             let bytes = cursor.encode(TOPIC);
@@ -291,7 +293,7 @@ mod tests {
         /// Any bytes with a right checksum are refused, or have ascending partitions.
         #[test]
         fn forged_cursors_are_checked(fields: Vec<u8>) {
-            let forged = seal([vec![KIND, 0], fields].concat(), TOPIC.get().as_bytes());
+            let forged = add_checksum([vec![KIND, 0], fields].concat(), TOPIC.get().as_bytes());
             if let Ok(cursor) = TopicCursor::decode(&forged, TOPIC) {
                 prop_assert!(cursor.positions.is_sorted_by(|a, b| a.partition < b.partition));
             }

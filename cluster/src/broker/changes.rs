@@ -12,7 +12,7 @@ pub(crate) struct Changes {
     /// A topic was created, changed or deleted.
     pub(crate) topics: watch::Sender<()>,
     /// The accounts have another revision.
-    pub(crate) rights: watch::Sender<()>,
+    pub(crate) permissions: watch::Sender<()>,
 }
 
 impl Changes {
@@ -23,7 +23,7 @@ impl Changes {
             while metadata.changed().await.is_ok() {
                 let now = Arc::clone(&metadata.borrow_and_update().image);
                 self.topics.send_if_modified(|()| !now.has_topics_of(&before));
-                self.rights.send_if_modified(|()| !now.accounts.revision.is(&before.accounts.revision));
+                self.permissions.send_if_modified(|()| !now.accounts.revision.is(&before.accounts.revision));
                 before = now;
             }
         }

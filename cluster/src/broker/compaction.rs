@@ -30,7 +30,7 @@ impl Broker {
 
             let tombstones_from = self.first_needed_tombstone(PartitionRef::new(&topic, partition)).await;
             let announce =
-                move |last| broker.clone().announce_floor(Arc::clone(&topic), partition, tombstones_from, last);
+                move |last| broker.clone().announce_horizon(Arc::clone(&topic), partition, tombstones_from, last);
             self.partitions().compact(&candidate, tombstones_from, announce).await;
         }
     }
@@ -59,7 +59,7 @@ impl Broker {
 
     /// Raises the tombstone floor of a partition. Returns whether all online nodes know it, so that none lets a reader
     /// pass a removed tombstone without a gap.
-    pub(super) async fn announce_floor(
+    pub(super) async fn announce_horizon(
         self,
         topic: Arc<Topic>,
         partition: PartitionIndex,

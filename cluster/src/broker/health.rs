@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use super::Broker;
 use crate::faults::{Fault, FaultKind, Health};
-use crate::reports::{NodeReport, Reports, cut_from};
+use crate::membership::reports::{NodeReport, Reports, cut_from};
 
 /// The longest time between two reports.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
@@ -32,7 +32,7 @@ impl Broker {
         faults.retain(|fault| match &fault.partition {
             Some(partition) => partition.topic == topic.name,
             None => {
-                matches!(fault.kind, FaultKind::NoController | FaultKind::NodeSilent)
+                matches!(fault.kind, FaultKind::NoController | FaultKind::NodeUnresponsive)
                     || fault.node.is_some_and(has_replica)
             }
         });
@@ -62,22 +62,25 @@ impl Broker {
     fn local_faults(&self) -> Vec<Fault> {
         if let Some(controller) = self.controller() {
             let faults = self.partitions().faults();
-            let unconfirmed = "the node is fenced, its metadata is old, or no majority of the voters answers it";
-            faults.set(FaultKind::NodeUnconfirmed, self.standing().is_lost().then(|| unconfirmed.to_owned()));
+            let lease_expired = "the node is fenced, its metadata is old, or no majority of the voters answers it";
+            faults.set(FaultKind::NodeLeaseExpired, self.node_lease().is_expired().then(|| lease_expired.to_owned()));
             faults.set(FaultKind::MetadataDiffers, controller.why_metadata_differs());
 
             let is_alone = self.metadata().image.nodes.len() <= 1;
             faults.set(FaultKind::NoController, controller.why_unanswered().filter(|_| !is_alone));
             let silent = controller.silent();
             faults.set(
-                FaultKind::NodeSilent,
+                FaultKind::NodeUnresponsive,
                 (!silent.is_empty()).then(|| format!("it gets no answer from {}", name_nodes(&silent))),
             );
 
             let reports = controller.reports();
             let mut cut = controller.unreachable();
             cut.retain(|node| reports.contains_key(node));
-            faults.set(FaultKind::LinkCut, (!cut.is_empty()).then(|| format!("it cannot call {}", name_nodes(&cut))));
+            faults.set(
+                FaultKind::PeerUnreachable,
+                (!cut.is_empty()).then(|| format!("it cannot call {}", name_nodes(&cut))),
+            );
         }
         self.partitions().list_faults()
     }
@@ -99,7 +102,7 @@ impl Broker {
             let mut own = self.local_faults();
             // Each node sees a silent one by itself, and a report of that would be old when it arrives.
             own.retain(|fault| {
-                fault.node.is_some() && !matches!(fault.kind, FaultKind::NoController | FaultKind::NodeSilent)
+                fault.node.is_some() && !matches!(fault.kind, FaultKind::NoController | FaultKind::NodeUnresponsive)
             });
             let Health { mut faults, fault_count } = Health::of(own, 0);
             for fault in &mut faults {

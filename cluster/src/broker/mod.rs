@@ -1,8 +1,10 @@
 //! The [`Broker`]: the state of a running node, and the start and stop of its parts.
 
+pub mod caller;
 mod changes;
 mod compaction;
 mod health;
+mod markers;
 mod orphans;
 pub mod peer_service;
 mod queues;
@@ -31,22 +33,22 @@ use tidegate_types::{Clock, Timestamp, TopicName};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use self::caller::{Caller, Context};
 use self::changes::Changes;
-use crate::caller::{Caller, Context};
-use crate::chunks::Chunks;
-use crate::config::BrokerConfig;
-use crate::controller::ControllerHandle;
+use self::markers::MarkerSender;
 use crate::coordinator::Coordinators;
 use crate::forward::{AppendQueues, Leaders, Logs};
 use crate::idempotence::ProducerIds;
 use crate::limits::{LimitKind, NodeLimits};
-use crate::markers::MarkerSender;
+use crate::membership::controller::ControllerHandle;
+use crate::membership::node_lease::NodeLease;
+use crate::node::config::BrokerConfig;
+use crate::node::rates::RateHistory;
 use crate::peer::Transport;
 use crate::peer::body::PeerBody;
 use crate::peer::message::{Kind, PeerRequest, PeerResponse};
-use crate::rates::RateHistory;
 use crate::replica_manager::{PartitionRegistry, RoleChanges};
-use crate::standing::Standing;
+use crate::subscription::chunks::Chunks;
 use crate::subscription::{FetchContext, KeyIndexes};
 
 /// The parts of a broker. Nothing else may write to the store while the broker runs.
@@ -132,9 +134,9 @@ impl Broker {
             memory: partitions.limits().of(LimitKind::Responses).clone(),
             leaders: Arc::clone(&leaders),
             logs: Logs::new(Arc::clone(&leaders), Arc::clone(&quorum)),
-            standing: controller
+            node_lease: controller
                 .as_ref()
-                .map_or_else(|| Arc::new(Standing::new()), |controller| Arc::clone(controller.standing())),
+                .map_or_else(|| Arc::new(NodeLease::new()), |controller| Arc::clone(controller.node_lease())),
             draining,
             clock: Arc::clone(&clock),
             metadata: metadata.clone(),
@@ -186,7 +188,7 @@ impl Broker {
     async fn open(self) -> Result<Self, Error> {
         self.register().await?;
         if let Some(controller) = &self.inner.controller {
-            Arc::clone(controller).begin_stamps();
+            Arc::clone(controller).start_store_generations();
         }
         // Before any partition is opened, because topics inherit configs from the cluster.
         self.seed_cluster_config().await?;
@@ -269,8 +271,8 @@ impl Broker {
     }
 
     /// Whether this node may answer clients.
-    pub(crate) fn standing(&self) -> &Standing {
-        &self.inner.fetch_context.standing
+    pub(crate) fn node_lease(&self) -> &NodeLease {
+        &self.inner.fetch_context.node_lease
     }
 
     /// Waits briefly until all online nodes have the metadata of `version`. A client can then use a change through any
@@ -285,7 +287,7 @@ impl Broker {
     /// Sets the metrics of partitions and of the full disk to the values that `/v1/cluster` shows.
     pub fn show_health(&self) {
         self.inner.partitions.set_health_metrics();
-        metrics::gauge!("tidegate_node_confirmed").set(u8::from(!self.standing().is_lost()));
+        metrics::gauge!("tidegate_node_lease_valid").set(u8::from(!self.node_lease().is_expired()));
     }
 
     /// The partitions of this node.
@@ -369,8 +371,8 @@ impl Broker {
 
     /// A caller of this node. `host` is its address.
     pub(crate) fn caller(&self, identity: Identity, host: Option<IpAddr>) -> Arc<Caller> {
-        let shares = self.limits().shares(identity.owner(), self.inner.clock.monotonic());
-        Arc::new(Caller::new(identity, host, shares, self.inner.metadata.clone()))
+        let user_limits = self.limits().user_limits(identity.owner(), self.inner.clock.monotonic());
+        Arc::new(Caller::new(identity, host, user_limits, self.inner.metadata.clone()))
     }
 
     /// What the checks of callers need.

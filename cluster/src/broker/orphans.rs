@@ -16,7 +16,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::Broker;
 
 /// The time between two looks. The coordinator is asked about the transactions that both have found.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const SCAN_INTERVAL: Duration = Duration::from_millis(500);
 /// The transactions of one question.
 const QUESTION_MAX: usize = 1_000;
 /// The markers that are under way for one coordinator.
@@ -49,7 +49,7 @@ impl Broker {
                 let ask = || AbortOnDropHandle::new(spawn(self.clone().abort_unknown(coordinator, open)));
                 questions.entry(coordinator).or_insert_with(ask);
             }
-            sleep(LOOK_INTERVAL).await;
+            sleep(SCAN_INTERVAL).await;
         }
     }
 

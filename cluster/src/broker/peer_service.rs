@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use crate::broker::Broker;
-use crate::controller::ControllerHandle;
+use crate::membership::controller::ControllerHandle;
 use crate::peer::body::PeerBody;
 use crate::peer::message::{Kind, MessageError, PeerError, PeerRequest, PeerResponse};
 

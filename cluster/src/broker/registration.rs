@@ -11,8 +11,8 @@ use tidegate_model::metadata::quorum::QuorumError;
 use tokio::time::{sleep, timeout};
 
 use super::Broker;
+use crate::membership::node_lease::GRACE_PERIOD;
 use crate::partition::HAND_OVER_MAX;
-use crate::standing::DOUBT_MAX;
 
 /// The pause before a command is proposed again.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -86,7 +86,7 @@ impl Broker {
         while self.report_logs().await? {}
         // The node can be elected from now on, so it must not wait for the logs of a topic that was created meanwhile.
         self.partitions().wait_for_open_roles(self.metadata().version).await;
-        let _ = timeout(DOUBT_MAX, self.standing().until_lost_is(false)).await;
+        let _ = timeout(GRACE_PERIOD, self.node_lease().until_expired_is(false)).await;
 
         self.inner.partitions.spawn(|_| self.clone().keep_reporting());
         self.inner.partitions.spawn(|_| self.clone().report_health());

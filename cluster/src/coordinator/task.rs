@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use tidegate_machines::coordinator::{Answer, StateMachine, Step, batches};
+use tidegate_machines::coordinator::{Answer, CallBatch, StateMachine, batches};
 use tidegate_model::error::Error;
 use tidegate_model::metadata::image::{MetadataImage, VersionedImage};
 use tidegate_model::tasks::spawn;
@@ -31,11 +31,11 @@ use crate::subscription::{FetchContext, FetchLimits, OffsetReset, ReadBound, Sta
 /// Calls that wait for one coordinator.
 const QUEUE_MAX: usize = 20_000;
 /// Calls that are decided together.
-const STEP_CALLS: usize = 1_000;
+const BATCH_CALLS: usize = 1_000;
 /// After this many records, a step takes no more calls.
-const STEP_RECORDS: usize = 5_000;
+const BATCH_RECORDS: usize = 5_000;
 /// The same for the bytes of large records. The partition would refuse a much larger append.
-const STEP_BYTES: usize = 16 << 20;
+const BATCH_BYTES: usize = 16 << 20;
 /// How long an append may take before the log is read again.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait before the log is read again after an error.
@@ -166,7 +166,7 @@ impl<M: StateMachine> CoordinatorTask<M> {
                 _ = self.metadata.changed() => None,
                 () = at(self.machine.next_check()) => None,
             };
-            is_loaded = self.step(first, &mut queue).await;
+            is_loaded = self.run_batch(first, &mut queue).await;
         }
     }
 
@@ -175,26 +175,26 @@ impl<M: StateMachine> CoordinatorTask<M> {
         Some(Queued { call: self.effects.try_join_next()?.ok()?, waiter: None })
     }
 
-    fn begin_step(&self) -> Step<M::Record> {
+    fn begin_batch(&self) -> CallBatch<M::Record> {
         let clock = &self.context.clock;
         let bounds = clock.bounds();
         let metadata = self.metadata.borrow();
-        Step {
+        CallBatch {
             earliest: bounds.earliest,
             time_for_ages: clock.time_for_ages(),
             accounts: Some((Arc::clone(&metadata.image.accounts), metadata.version)),
-            ..Step::new(Instant::now(), bounds.latest)
+            ..CallBatch::new(Instant::now(), bounds.latest)
         }
     }
 
     /// Decides the calls that wait, writes their records and sends the answers. Returns false if the write failed.
-    async fn step(&mut self, first: Option<Queued<M>>, queue: &mut mpsc::Receiver<Queued<M>>) -> bool {
+    async fn run_batch(&mut self, first: Option<Queued<M>>, queue: &mut mpsc::Receiver<Queued<M>>) -> bool {
         let image = Arc::clone(&self.metadata.borrow_and_update().image);
-        let mut step = self.begin_step();
+        let mut batch = self.begin_batch();
         // Most machines of a node are empty.
         if !Arc::ptr_eq(&image, &self.image) && (first.is_some() || !self.machine.is_empty()) {
             self.image = Arc::clone(&image);
-            self.machine.refresh(image, &mut step);
+            self.machine.refresh(image, &mut batch);
         }
 
         let mut answers = Vec::new();
@@ -202,20 +202,20 @@ impl<M: StateMachine> CoordinatorTask<M> {
         let mut next = first;
         while let Some(Queued { call, waiter }) = next {
             if waiter.as_ref().is_none_or(Waiter::begin) {
-                let before = step.records.len();
-                answers.push((waiter, self.machine.answer(call, &mut step)));
-                bytes += step.records.iter().skip(before).map(M::large_bytes).sum::<usize>();
+                let before = batch.records.len();
+                answers.push((waiter, self.machine.answer(call, &mut batch)));
+                bytes += batch.records.iter().skip(before).map(M::large_bytes).sum::<usize>();
             }
-            let is_full = answers.len() >= STEP_CALLS || step.records.len() >= STEP_RECORDS || bytes >= STEP_BYTES;
+            let is_full = answers.len() >= BATCH_CALLS || batch.records.len() >= BATCH_RECORDS || bytes >= BATCH_BYTES;
             next = if is_full { None } else { self.next_result().or_else(|| queue.try_recv().ok()) };
         }
         // Afterwards, because calls that renew a time limit may have waited.
         if queue.is_empty() {
-            self.machine.expire(&mut step);
+            self.machine.expire(&mut batch);
         }
-        self.machine.finish(&mut step);
+        self.machine.finish(&mut batch);
 
-        let written = self.write(&step).await;
+        let written = self.write(&batch).await;
         let is_written = written.is_ok();
         if let Err(error) = &written {
             tracing::warn!(partition = %self.partition.id(), %error, "changes of a coordinator were not written; reading the log again");
@@ -230,18 +230,18 @@ impl<M: StateMachine> CoordinatorTask<M> {
 
     /// Appends the records of a step, and waits until the high watermark has passed them. They are one append, so the
     /// partition cannot refuse a record and take a later one.
-    async fn write(&mut self, step: &Step<M::Record>) -> Result<(), Error> {
-        if step.records.is_empty() {
+    async fn write(&mut self, batch: &CallBatch<M::Record>) -> Result<(), Error> {
+        if batch.records.is_empty() {
             return Ok(());
         }
 
-        let batches = batches::encode::<M>(step, &self.limits)?;
+        let batches = batches::encode::<M>(batch, &self.limits)?;
         let bytes = batches.iter().map(RecordBatch::len).sum();
         // One step is written at a time. Within the node's limit, clients could make the machine lose its state.
         let memory = Limit::new(LimitKind::Requests, bytes);
         let append = self.partition.reserve(bytes, &memory)?.send_unchecked(batches, bytes);
         let receipt = append.wait(APPEND_TIMEOUT).await?;
-        self.machine.note_written(&step.records, receipt.base_offset);
+        self.machine.note_written(&batch.records, receipt.base_offset);
         Ok(())
     }
 
@@ -260,11 +260,11 @@ impl<M: StateMachine> CoordinatorTask<M> {
             return Err(Error::NoController);
         }
 
-        let mut step = self.begin_step();
+        let mut batch = self.begin_batch();
         self.image = Arc::clone(&self.metadata.borrow_and_update().image);
-        machine.begin(Arc::clone(&self.image), &mut step);
+        machine.begin(Arc::clone(&self.image), &mut batch);
         self.machine = machine;
-        self.write(&step).await
+        self.write(&batch).await
     }
 
     /// Applies the batches at `offsets`, which end at `bound`.
@@ -278,8 +278,8 @@ impl<M: StateMachine> CoordinatorTask<M> {
         while !offsets.is_empty()
             && let Some(fetched) = log.next(limits).await?.pop()
         {
-            for batch in StoredBatches::new(fetched.batches.clone()) {
-                batches::replay(machine, &batch?, matches!(bound, ReadBound::LastStable))?;
+            for stored in StoredBatches::new(fetched.batches.clone()) {
+                batches::replay(machine, &stored?, matches!(bound, ReadBound::LastStable))?;
             }
             offsets.start = fetched.next_offset;
         }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
-use tidegate_model::metadata::evidence::Verdict;
+use tidegate_model::metadata::election::ElectionDecision;
 use tidegate_model::metadata::image::{MetadataImage, PartitionState};
 use tidegate_model::metadata::name_nodes;
 use tidegate_types::{Clock, NodeId, PartitionIndex, Timestamp, TopicId, TopicPartition};
@@ -24,13 +24,13 @@ use tidegate_types::{Clock, NodeId, PartitionIndex, Timestamp, TopicId, TopicPar
 #[serde(rename_all = "kebab-case")]
 pub enum FaultKind {
     /// The voters do not confirm the node: it serves no requests.
-    NodeUnconfirmed,
+    NodeLeaseExpired,
     /// Two nodes have different metadata.
     MetadataDiffers,
     /// No controller answers the node: no leaders are elected, and the faults of other nodes are unknown.
     NoController,
     /// Another node does not answer, and is not fenced yet: its partitions wait for it.
-    NodeSilent,
+    NodeUnresponsive,
     /// The partition's log could not be opened: it can be neither read nor written.
     PartitionOffline,
     /// No replica that can be elected is online: the partition can be neither read nor written.
@@ -44,7 +44,7 @@ pub enum FaultKind {
     /// A replica has lost bytes. It is copied anew as soon as another replica is in sync.
     ReplicaDamaged,
     /// The node cannot call another node that reaches the controller.
-    LinkCut,
+    PeerUnreachable,
     /// A write to a replicated partition does not finish.
     DiskStalled,
     /// The disk has no space for records: no partition accepts any.
@@ -64,17 +64,17 @@ impl FaultKind {
     /// The name in the API. It never changes.
     pub const fn as_str(self) -> &'static str {
         match self {
-            Self::NodeUnconfirmed => "node-unconfirmed",
+            Self::NodeLeaseExpired => "node-lease-expired",
             Self::MetadataDiffers => "metadata-differs",
             Self::NoController => "no-controller",
-            Self::NodeSilent => "node-silent",
+            Self::NodeUnresponsive => "node-unresponsive",
             Self::PartitionOffline => "partition-offline",
             Self::NoLeader => "no-leader",
             Self::PartitionReadOnly => "partition-read-only",
             Self::NotEnoughReplicas => "not-enough-replicas",
             Self::ReplicaDiverged => "replica-diverged",
             Self::ReplicaDamaged => "replica-damaged",
-            Self::LinkCut => "link-cut",
+            Self::PeerUnreachable => "peer-unreachable",
             Self::DiskStalled => "disk-stalled",
             Self::DiskFull => "disk-full",
             Self::ReplicaStalled => "replica-stalled",
@@ -87,14 +87,14 @@ impl FaultKind {
     /// What an operator can do about the fault.
     pub const fn advice(self) -> &'static str {
         match self {
-            Self::NodeUnconfirmed => {
+            Self::NodeLeaseExpired => {
                 "use another node; check the network of this one, and that a majority of the voters runs"
             }
             Self::MetadataDiffers => {
                 "copy all data directories first, because the node that differs may be the only one with the latest changes; see the guide on clusters"
             }
             Self::NoController => "check that a majority of the voters runs, and their disks and network",
-            Self::NodeSilent => {
+            Self::NodeUnresponsive => {
                 "check that node and its network; the controller fences it, and other replicas take over"
             }
             Self::PartitionOffline => {
@@ -112,7 +112,7 @@ impl FaultKind {
             Self::ReplicaDamaged => {
                 "check the disk and the kernel's log; the node copies the replica anew when another one is in sync"
             }
-            Self::LinkCut => {
+            Self::PeerUnreachable => {
                 "check the network between the two nodes; the controller fences one of them until they reach each other"
             }
             Self::PartitionReadOnly => {
@@ -360,12 +360,12 @@ fn is_shown_by_metadata(kind: FaultKind) -> bool {
 fn why_no_leader(partition: &PartitionState) -> String {
     // A replica that has stayed up needs no witness.
     let mut awaited = partition.eligible.clone();
-    awaited.retain(|node| !partition.evidence.doubts.contains_key(node));
+    awaited.retain(|node| !partition.election.loss_risks.contains_key(node));
     if awaited.is_empty() {
-        awaited = match partition.evidence.verdict(&partition.replicas, &partition.eligible) {
-            Verdict::Awaits(nodes) => nodes,
-            Verdict::Complete(node) | Verdict::Best(node) => vec![node],
-            Verdict::Gone => Vec::new(),
+        awaited = match partition.election.decide(&partition.replicas, &partition.eligible) {
+            ElectionDecision::Awaits(nodes) => nodes,
+            ElectionDecision::Complete(node) | ElectionDecision::Best(node) => vec![node],
+            ElectionDecision::Gone => Vec::new(),
         };
     }
     if awaited.is_empty() {

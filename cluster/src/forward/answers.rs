@@ -17,11 +17,11 @@ use tokio::time::{Instant, timeout};
 
 use super::messages::{AppendHead, PartitionCall, Search, WRITE_WAIT, encode, reply};
 use super::remote_error::RemoteError;
-use crate::append::{AppendReceipt, Payload};
 use crate::limits::{Limit, LimitKind};
+use crate::node::rates::NodeTraffic;
 use crate::partition::{Partition, PartitionOffsets};
-use crate::rates::NodeTraffic;
 use crate::replica_manager::PartitionRegistry;
+use crate::stored::append::{AppendReceipt, Payload};
 use crate::stored::{ReadOwner, ReadRange};
 
 /// How long a watch waits for a change.
@@ -75,10 +75,12 @@ impl OwnPartitions {
                 PartitionCall::EndTransaction { of, marker, visible_at } => {
                     reply(self.end_transaction(&of, marker, visible_at).await)
                 }
-                PartitionCall::Seal { of, producer } => reply(async { self.get(&of)?.seal(producer).await }.await),
+                PartitionCall::RevokeGuards { of, producer } => {
+                    reply(async { self.get(&of)?.revoke_guards(producer).await }.await)
+                }
                 PartitionCall::Append { of, appends, .. } => reply(self.append(&of, &appends, batches, wait).await),
-                PartitionCall::Lookup { of, stamps } => {
-                    reply(async { self.get(&of)?.find_duplicate(stamps).await }.await)
+                PartitionCall::Lookup { of, sequences } => {
+                    reply(async { self.get(&of)?.find_duplicate(sequences).await }.await)
                 }
                 PartitionCall::FindKey { of, partitions, partition_count, ids } => {
                     reply(self.find_key(of, &partitions, partition_count, &ids).await)

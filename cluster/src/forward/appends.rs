@@ -16,15 +16,15 @@ use tidegate_model::error::Error;
 use tidegate_model::log_state::PartitionRef;
 use tidegate_model::tasks::spawn;
 use tidegate_types::producer_id::sequences_behind;
-use tidegate_types::{Limits, NodeId, Offset, ProducerStamp, RecordBatch};
+use tidegate_types::{Limits, NodeId, Offset, ProducerSequence, RecordBatch};
 use tokio::time::{Instant, timeout_at};
 
 use super::leaders::{LEADER_WAIT, Leaders, Retry};
 use super::messages::{AppendHead, PartitionCall};
 use super::remote_error::RemoteError;
-use crate::append::{Acks, AppendReceipt, AppendReply, Payload, PendingAppend, Redirect};
 use crate::limits::{Limit, LimitKind, Permit};
 use crate::partition::AppendSlot;
+use crate::stored::append::{Acks, AppendReceipt, AppendReply, Payload, PendingAppend, Redirect};
 
 /// Appends that wait on one node.
 const WAITING_MAX: usize = 65_536;
@@ -40,11 +40,11 @@ const DEADLINE_MARGIN: Duration = Duration::from_millis(100);
 struct QueueId {
     of: PartitionRef,
     /// An append that has been overtaken has its own queue.
-    overtaken: Option<Overtaken>,
+    overtaken: Option<OutOfOrderAppend>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-struct Overtaken {
+struct OutOfOrderAppend {
     producer_id: i64,
     sequence: i32,
 }
@@ -54,10 +54,10 @@ struct Overtaken {
 pub(crate) struct AppendQueues {
     leaders: Arc<Leaders>,
     /// Half of the node's limit. The rest stays free for the appends that other nodes forward to this one.
-    all: Room,
+    all: QueueCapacity,
     /// The share of each leader, so that one that does not answer leaves room for the others. Partitions without a
     /// leader have one share.
-    shares: Mutex<BTreeMap<Option<NodeId>, Room>>,
+    by_leader: Mutex<BTreeMap<Option<NodeId>, QueueCapacity>>,
     bytes_max: usize,
     /// Each share has room for an append of this size.
     append_bytes_max: usize,
@@ -66,12 +66,12 @@ pub(crate) struct AppendQueues {
 
 /// Limits on the appends that wait.
 #[derive(Debug)]
-struct Room {
+struct QueueCapacity {
     appends: Limit,
     bytes: Limit,
 }
 
-impl Room {
+impl QueueCapacity {
     fn admit(&self, bytes: usize) -> Result<[Permit; 2], Error> {
         Ok([self.bytes.admit(bytes)?, self.appends.admit(1)?])
     }
@@ -81,7 +81,7 @@ impl Room {
 struct Queue {
     unsent: VecDeque<Queued>,
     /// The latest stamp of each producer that has appends without an answer.
-    latest: HashMap<i64, ProducerStamp>,
+    latest: HashMap<i64, ProducerSequence>,
 }
 
 /// The way of one append to the leader of its partition.
@@ -110,7 +110,7 @@ struct Queued {
     batches: Vec<Bytes>,
     bytes: usize,
     /// The first stamp, if a producer numbers the records.
-    numbered: Option<ProducerStamp>,
+    numbered: Option<ProducerSequence>,
     attempts: Attempts,
     end: Instant,
     deadline: Instant,
@@ -131,8 +131,8 @@ impl Attempts {
     fn settle(&mut self, result: Result<AppendReceipt, Error>, is_late: bool) -> Option<Result<AppendReceipt, Error>> {
         let Err(error) = result else { return Some(result) };
         self.may_be_written |= matches!(error, Error::WriteTimeout);
-        let may_pass = matches!(error, Error::LeaderUnavailable | Error::Overloaded { .. } | Error::WriteTimeout);
-        let is_repeated = may_pass && !is_late && (self.is_repeatable || !self.may_be_written);
+        let is_transient = matches!(error, Error::LeaderUnavailable | Error::Overloaded { .. } | Error::WriteTimeout);
+        let is_repeated = is_transient && !is_late && (self.is_repeatable || !self.may_be_written);
         (!is_repeated).then(|| Err(self.last_error(error)))
     }
 
@@ -143,7 +143,7 @@ impl Attempts {
 }
 
 impl Slot {
-    /// Sets the [condition](crate::append::Append::expected_offset) of the append.
+    /// Sets the [condition](crate::stored::append::Append::expected_offset) of the append.
     pub(crate) fn expecting(mut self, expected_offset: Option<Offset>) -> Self {
         match &mut self {
             Self::Local(slot) => slot.expected_offset = expected_offset,
@@ -173,17 +173,18 @@ impl Forward {
     pub(crate) fn reserve(self, bytes: usize, caller: &Limit) -> Result<Slot, Error> {
         let queues = &self.queues;
         let leader = queues.leaders.of(&self.of).ok().map(|leader| leader.node);
-        let share = queues
+        let leader_permits = queues
             .admit_for(leader, bytes)
             .map_err(|error| if leader.is_some() { error } else { Error::LeaderUnavailable })?;
 
         let mut admitted = vec![caller.admit(bytes)?];
-        admitted.extend(share.into_iter().chain(queues.all.admit(bytes)?));
+        admitted.extend(leader_permits.into_iter().chain(queues.all.admit(bytes)?));
         Ok(Slot::Queued(self, admitted))
     }
 
     fn queue(self, payload: Payload, bytes: usize, reply: AppendReply) {
-        let numbered = payload.stamps().next().map(|(stamp, _)| stamp).filter(|stamp| !stamp.is_idempotency_key());
+        let numbered =
+            payload.sequences().next().map(|(producer, _)| producer).filter(|producer| !producer.is_idempotency_key());
         let are_copies = payload.required_offset().is_some();
         let batches = payload.into_batches();
         let attempts =
@@ -199,14 +200,14 @@ impl Forward {
         let mut queues = self.queues.queues.lock();
         let mut id = QueueId { of: self.of, overtaken: None };
         id.overtaken = numbered
-            .filter(|stamp| queues.get(&id).is_some_and(|queue| queue.has_later(*stamp)))
-            .map(|stamp| Overtaken { producer_id: stamp.id, sequence: stamp.sequence });
+            .filter(|producer| queues.get(&id).is_some_and(|queue| queue.has_later(*producer)))
+            .map(|producer| OutOfOrderAppend { producer_id: producer.id, sequence: producer.sequence });
         let start = |id: &QueueId| {
             spawn(Arc::clone(&self.queues).forward(id.clone()));
             Queue::default()
         };
         let queue = queues.entry(id).or_insert_with_key(start);
-        queue.latest.extend(numbered.map(|stamp| (stamp.id, stamp)));
+        queue.latest.extend(numbered.map(|producer| (producer.id, producer)));
         queue.unsent.push_back(Queued {
             head,
             batches,
@@ -227,34 +228,42 @@ impl Redirect for Forward {
 }
 
 impl Queue {
-    fn has_later(&self, stamp: ProducerStamp) -> bool {
-        let is_later =
-            |latest: &ProducerStamp| sequences_behind(stamp.sequence, latest.sequence).is_some_and(|behind| behind > 0);
-        self.latest.get(&stamp.id).is_some_and(|latest| latest.epoch == stamp.epoch && is_later(latest))
+    fn has_later(&self, producer: ProducerSequence) -> bool {
+        let is_later = |latest: &ProducerSequence| {
+            sequences_behind(producer.sequence, latest.sequence).is_some_and(|behind| behind > 0)
+        };
+        self.latest.get(&producer.id).is_some_and(|latest| latest.epoch == producer.epoch && is_later(latest))
     }
 }
 
 impl AppendQueues {
     pub(crate) fn new(leaders: Arc<Leaders>, limits: &Limits) -> Arc<Self> {
         let bytes_max = limits.in_flight_bytes / 2;
-        let all = Room {
+        let all = QueueCapacity {
             appends: Limit::new(LimitKind::Forwarded, WAITING_MAX).with_metrics(),
             bytes: Limit::new(LimitKind::ForwardedBytes, bytes_max).with_metrics(),
         };
         let append_bytes_max = limits.body_bytes;
-        Arc::new(Self { leaders, all, shares: Mutex::default(), bytes_max, append_bytes_max, queues: Mutex::default() })
+        Arc::new(Self {
+            leaders,
+            all,
+            by_leader: Mutex::default(),
+            bytes_max,
+            append_bytes_max,
+            queues: Mutex::default(),
+        })
     }
 
     /// Takes room in the share of a leader. The appends for a node that has died fill its share, and then the one
     /// without a leader.
     fn admit_for(&self, leader: Option<NodeId>, bytes: usize) -> Result<[Permit; 2], Error> {
         let parts = if leader.is_some() { 2 } else { 4 };
-        let new = || Room {
+        let new = || QueueCapacity {
             appends: Limit::new(LimitKind::Forwarded, WAITING_MAX / parts).with_metrics(),
             bytes: Limit::new(LimitKind::ForwardedBytes, self.append_bytes_max.max(self.bytes_max / parts))
                 .with_metrics(),
         };
-        self.shares.lock().entry(leader).or_insert_with(new).admit(bytes)
+        self.by_leader.lock().entry(leader).or_insert_with(new).admit(bytes)
     }
 
     /// Whether appends wait for a partition. Later ones have to queue behind them, also if this node has become the
@@ -312,12 +321,12 @@ impl AppendQueues {
     }
 
     /// Adds appends of the queue to the next call. Returns false, and removes the queue, if there is nothing to send.
-    fn fill(&self, id: &QueueId, sending: &mut Vec<Queued>, answered: &mut Vec<ProducerStamp>) -> bool {
+    fn fill(&self, id: &QueueId, sending: &mut Vec<Queued>, answered: &mut Vec<ProducerSequence>) -> bool {
         let mut queues = self.queues.lock();
         let Some(queue) = queues.get_mut(id) else { return false };
-        for stamp in answered.drain(..) {
-            if queue.latest.get(&stamp.id) == Some(&stamp) {
-                queue.latest.remove(&stamp.id);
+        for producer in answered.drain(..) {
+            if queue.latest.get(&producer.id) == Some(&producer) {
+                queue.latest.remove(&producer.id);
             }
         }
         let mut bytes: usize = sending.iter().map(|queued| queued.bytes).sum();

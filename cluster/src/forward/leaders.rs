@@ -21,9 +21,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::answers::OwnPartitions;
 use super::messages::{Envelope, PartitionCall, Reply, WRITE_WAIT, decode, encode};
+use crate::node::rates::NodeTraffic;
 use crate::partition::HAND_OVER_MAX;
 use crate::peer::message::{Kind, PeerError, PeerRequest};
-use crate::rates::NodeTraffic;
 use crate::replica_manager::PartitionRegistry;
 
 /// How long a request without a timeout waits for a partition to get a leader.
@@ -294,7 +294,7 @@ impl Leaders {
             let _ = timeout(HAND_OVER_MAX, metadata.wait_for(is_fenced)).await;
             sleep(FORMER_LEADER_WAIT).await;
         };
-        metrics::counter!("tidegate_forwarded_calls_total").increment(1);
+        metrics::counter!("tidegate_forwarded_requests_total").increment(1);
         tokio::select! {
             answer = Box::pin(client.call(kind, body, wait + CALL_MARGIN)) => match answer {
                 Ok(answer) => Reply::of(&answer),

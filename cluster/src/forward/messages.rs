@@ -20,9 +20,9 @@ use tidegate_storage::Isolation;
 use tidegate_types::{Offset, PartitionIndex, ProducerEpoch};
 
 use super::remote_error::RemoteError;
-use crate::append::{Acks, BatchStamps};
 use crate::peer::message::json;
 use crate::stored::ReadRange;
+use crate::stored::append::{Acks, BatchSequences};
 
 /// How long a leader may take for a call without a timeout.
 pub(super) const WRITE_WAIT: Duration = Duration::from_secs(30);
@@ -60,7 +60,7 @@ pub(crate) enum PartitionCall {
     /// Ends a transaction, and returns the receipt of the marker.
     EndTransaction { of: PartitionRef, marker: Marker, visible_at: Option<Offset> },
     /// Revokes the passes of a producer, and returns the first offset of its open transaction, or `null`.
-    Seal { of: PartitionRef, producer: ProducerEpoch },
+    RevokeGuards { of: PartitionRef, producer: ProducerEpoch },
     /// Returns the offset and the timestamp of a record below `end`, or `null`.
     Search { of: PartitionRef, search: Search, end: Offset },
     /// Queues appends in their order, and returns the receipt or the error of each. Their batches follow the JSON.
@@ -72,7 +72,7 @@ pub(crate) enum PartitionCall {
         timeout_ms: Option<u32>,
     },
     /// Returns the receipt of an earlier append with these stamps, or `null`.
-    Lookup { of: PartitionRef, stamps: BatchStamps },
+    Lookup { of: PartitionRef, sequences: BatchSequences },
     /// Returns the one of these ids of idempotency keys that one of the partitions has, or `null`. `of` is the first of
     /// the partitions. The called node must know that their topic has `partition_count` partitions.
     FindKey { of: PartitionRef, partitions: Vec<PartitionIndex>, partition_count: u32, ids: Vec<i64> },
@@ -131,10 +131,10 @@ pub(crate) struct AppendHead {
     pub(super) batches: usize,
     /// Whether they keep their offsets.
     pub(super) are_copies: bool,
-    /// As [`crate::append::Append::known_partitions`].
+    /// As [`crate::stored::append::Append::known_partitions`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) known_partitions: Option<u32>,
-    /// As [`crate::append::Append::expected_offset`].
+    /// As [`crate::stored::append::Append::expected_offset`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) expected_offset: Option<Offset>,
 }
@@ -215,12 +215,12 @@ mod tests {
             format!(r#"{{"search":{{{of},"search":{{"timestamp":9}},"end":7}}}}"#),
             format!(r#"{{"append":{{{of},"appends":[{{"acks":"all","batches":2,"are_copies":false}}]}}}}"#),
             format!(r#"{{"append":{{{of},"appends":[],"timeout_ms":900}}}}"#),
-            format!(r#"{{"lookup":{{{of},"stamps":[[{{"id":1,"epoch":0,"sequence":4}},10]]}}}}"#),
+            format!(r#"{{"lookup":{{{of},"sequences":[[{{"id":1,"epoch":0,"sequence":4}},10]]}}}}"#),
             format!(
                 r#"{{"append":{{{of},"appends":[{{"acks":"all","batches":1,"are_copies":false,"known_partitions":3}}]}}}}"#
             ),
             format!(r#"{{"find_key":{{{of},"partitions":[2,4],"partition_count":6,"ids":[1]}}}}"#),
-            format!(r#"{{"seal":{{{of},"producer":{{"id":1,"epoch":2}}}}}}"#),
+            format!(r#"{{"revoke_guards":{{{of},"producer":{{"id":1,"epoch":2}}}}}}"#),
             format!(r#"{{"trim":{{{of},"before":5}}}}"#),
             format!(r#"{{"read":{{{of},"generation":[3,0],"from":5,"to":7,"max_bytes":1,"markers_end":9}}}}"#),
             format!(r#"{{"tail":{{{of},"count":2,"end":7}}}}"#),

@@ -50,7 +50,7 @@ impl From<Error> for RemoteError {
         match error {
             // Whether a topic exists is decided by the caller's metadata.
             Error::TopicNotFound(_) | Error::PartitionNotFound { .. } => Self::NotLeading,
-            Error::NotLeader { .. } | Error::LeaderUnavailable | Error::Draining | Error::Unconfirmed => {
+            Error::NotLeader { .. } | Error::LeaderUnavailable | Error::Draining | Error::NodeLeaseExpired => {
                 Self::NotLeading
             }
             Error::WriteTimeout | Error::WriteOutcomeUnknown => Self::OutcomeUnknown,

@@ -136,9 +136,9 @@ impl RoutedLog {
     /// An estimate of the bytes from `next` to the end, by the mean size of a record. It is never 0.
     pub(super) fn bytes_from(&self, next: Offset) -> u64 {
         let state = self.state();
-        let share = u128::from(state.size_bytes) * u128::from(state.high_watermark.since(next.max(state.log_start)))
+        let estimate = u128::from(state.size_bytes) * u128::from(state.high_watermark.since(next.max(state.log_start)))
             / u128::from(state.log_end.since(state.log_start).max(1));
-        u64::try_from(share).unwrap_or(state.size_bytes).max(1)
+        u64::try_from(estimate).unwrap_or(state.size_bytes).max(1)
     }
 
     /// Whether the metadata names no leader.
@@ -255,7 +255,7 @@ fn offsets_of(state: &LogState) -> PartitionOffsets {
         repairs,
         is_matched: false,
         is_abandoned: false,
-        is_short: false,
+        is_under_min_isr: false,
         followers: None,
     }
 }

@@ -23,14 +23,15 @@ pub enum Work {
     /// As much as reading so many bytes.
     Bytes(usize),
     /// It unpacks compressed batches. A few bytes can take long, and the memory is counted only when they are unpacked.
-    Unpacking,
+    Heavy,
 }
 
 impl Work {
     /// The work of reading these stored batches.
     pub fn on_batches(batches: &Bytes) -> Self {
-        let is_packed = StoredBatches::new(batches.clone()).flatten().any(|batch| batch.header.codec() != Codec::None);
-        if is_packed { Self::Unpacking } else { Self::Bytes(batches.len()) }
+        let is_compressed =
+            StoredBatches::new(batches.clone()).flatten().any(|batch| batch.header.codec() != Codec::None);
+        if is_compressed { Self::Heavy } else { Self::Bytes(batches.len()) }
     }
 
     /// Whether [`Gateway::compute`] runs this work on the calling thread.
@@ -63,7 +64,7 @@ impl Gateway {
         let kind = match work {
             _ if work.is_inline() => return Ok(job()),
             Work::Bytes(_) => LimitKind::Threads,
-            Work::Unpacking => LimitKind::Cores,
+            Work::Heavy => LimitKind::Cores,
         };
         // The job waits for nothing, so these kinds come last, and the caller may hold any permits.
         let mut permit = Permits::default();

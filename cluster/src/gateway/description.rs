@@ -109,7 +109,7 @@ pub struct ClusterDescription {
 
 /// How this node stands in its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct NodeStanding {
+pub struct NodeReadiness {
     /// Whether the voters confirm it.
     pub is_online: bool,
     /// The number of its replicas that are not in sync. Replicas that a reassignment is filling do not count.
@@ -118,13 +118,13 @@ pub struct NodeStanding {
 
 impl Gateway {
     /// Describes this node.
-    pub fn standing(&self) -> NodeStanding {
+    pub fn readiness(&self) -> NodeReadiness {
         let image = self.metadata().image;
         let me = self.broker.config().node_id;
-        let is_confirmed = self.is_confirmed_at(std::time::Instant::now());
+        let has_lease = self.has_lease_at(std::time::Instant::now());
         let lags = |state: &PartitionState| state.settled_replicas().contains(&me) && !state.in_sync.contains(&me);
-        NodeStanding {
-            is_online: is_confirmed && image.nodes.get(&me).is_some_and(|node| node.state != NodeState::Fenced),
+        NodeReadiness {
+            is_online: has_lease && image.nodes.get(&me).is_some_and(|node| node.state != NodeState::Fenced),
             lagging_replicas: image.partitions().filter(|(.., state)| lags(state)).count(),
         }
     }

@@ -30,7 +30,7 @@ pub use self::cluster::replicas::{
 };
 pub use self::cpu::Work;
 pub use self::description::{
-    ClusterDescription, EnsureOutcome, NewTopic, NodeDescription, NodeStanding, PartitionDescription, TopicChange,
+    ClusterDescription, EnsureOutcome, NewTopic, NodeDescription, NodeReadiness, PartitionDescription, TopicChange,
     TopicDescription,
 };
 pub use self::groups::admin::PartitionLag;
@@ -50,13 +50,13 @@ pub use self::produce::response::{PartitionResult, ProduceResponse, RecordPlacem
 pub use self::produce::schedule::Timing;
 pub use self::produce::topic_rules::{NewRecord, RecordError, RecordErrors, RecordField, RecordRule};
 pub use self::queues::admin::ChangedQueue;
-pub use self::queues::describe::{Peeked, PeekedLetter, PeekedRecord, QueueDescription, QueueFigures, QueueOverview};
-pub use self::queues::duties::StallReport;
+pub use self::queues::background::StallReport;
+pub use self::queues::describe::{Peeked, PeekedDeadLetter, PeekedRecord, QueueDescription, QueueOverview, QueueStats};
 pub use self::queues::positions::{DeadLetters, QueuePosition, SeekTarget};
 pub use self::queues::read::QueueRecord;
 pub use self::queues::settings::{QueueChange, QueueStart};
 pub use self::queues::share::ShareHeartbeat;
-pub use self::queues::work::{Job, ReceiveRequest, Received, Settle, Unsent};
+pub use self::queues::work::{Job, ReceiveRequest, Received, RecordAck, Unsent};
 pub use self::read::fetch::FetchRequest;
 pub use self::read::leader::{EpochOffset, LeaderError, LedPartition};
 pub use self::read::partition_read::{PartitionRead, ReadContent, ReadEnds, ReadPosition};
@@ -69,7 +69,7 @@ pub use self::stats::{PartitionStats, TopicStats};
 pub use self::transactions::step::{StepError, StepPart, TransactionStep};
 pub use self::transactions::{BegunTransaction, CommittedTransaction, TransactionOptions};
 use crate::broker::Broker;
-use crate::caller::Caller;
+use crate::broker::caller::Caller;
 use crate::limits::{Limit, LimitKind};
 use crate::partition::Partition;
 
@@ -184,26 +184,26 @@ impl Gateway {
 
     /// The caller's share of one of the node's limits. A trusted caller has no shares.
     pub fn limit(&self, kind: LimitKind) -> &Limit {
-        self.caller.shares.of(kind)
+        self.caller.user_limits.of(kind)
     }
 
-    /// Whether the node may begin a request that has arrived at `now`. If not, [`Gateway::confirm`] decides.
-    pub fn is_confirmed_at(&self, now: std::time::Instant) -> bool {
-        self.broker.standing().is_confirmed_at(now.into())
+    /// Whether the node may begin a request that has arrived at `now`. If not, [`Gateway::check_lease`] decides.
+    pub fn has_lease_at(&self, now: std::time::Instant) -> bool {
+        self.broker.node_lease().is_valid_at(now.into())
     }
 
     /// Makes sure that the node may answer clients. A protocol calls this before it looks at a request or its
     /// credential. It waits for about a second while the node is in doubt.
     ///
     /// # Errors
-    /// [`Error::Unconfirmed`].
-    pub async fn confirm(&self) -> Result<(), Error> {
-        self.broker.standing().confirm().await
+    /// [`Error::NodeLeaseExpired`].
+    pub async fn check_lease(&self) -> Result<(), Error> {
+        self.broker.node_lease().check().await
     }
 
     /// Waits until the node has lost its standing. Streams end then.
-    pub async fn until_unconfirmed(&self) {
-        self.broker.standing().until_lost_is(true).await;
+    pub async fn until_lease_expires(&self) {
+        self.broker.node_lease().until_expired_is(true).await;
     }
 
     /// Whether the node is stopping. It then refuses new requests.

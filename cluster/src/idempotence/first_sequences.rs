@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use tidegate_types::ProducerStamp;
+use tidegate_types::ProducerSequence;
 use tidegate_types::producer_id::sequences_behind;
 use tokio::time::Instant;
 
@@ -18,22 +18,23 @@ const RETRY_TIME: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(crate) struct FirstSequences {
-    lowest: VecDeque<Lowest>,
+    lowest: VecDeque<LowestSequence>,
 }
 
 #[derive(Debug)]
-struct Lowest {
-    stamp: ProducerStamp,
+struct LowestSequence {
+    producer: ProducerSequence,
     seen_at: Instant,
 }
 
 impl FirstSequences {
     /// Notes a batch that would be the first of its producer. Returns whether it repeats the lowest one so far.
-    pub(crate) fn note(&mut self, stamp: ProducerStamp, now: Instant) -> bool {
-        let seen = Lowest { stamp, seen_at: now };
-        let is_same = |known: &&mut Lowest| (known.stamp.id, known.stamp.epoch) == (stamp.id, stamp.epoch);
+    pub(crate) fn note(&mut self, producer: ProducerSequence, now: Instant) -> bool {
+        let seen = LowestSequence { producer, seen_at: now };
+        let is_same =
+            |known: &&mut LowestSequence| (known.producer.id, known.producer.epoch) == (producer.id, producer.epoch);
         let Some(known) = self.lowest.iter_mut().find(is_same) else {
-            if stamp.sequence > 0 {
+            if producer.sequence > 0 {
                 if self.lowest.len() == PRODUCERS_MAX {
                     self.lowest.pop_front();
                 }
@@ -42,8 +43,8 @@ impl FirstSequences {
             return false;
         };
 
-        let is_repeated = known.stamp == stamp;
-        if sequences_behind(stamp.sequence, known.stamp.sequence).is_some() || known.seen_at + RETRY_TIME <= now {
+        let is_repeated = known.producer == producer;
+        if sequences_behind(producer.sequence, known.producer.sequence).is_some() || known.seen_at + RETRY_TIME <= now {
             *known = seen;
         }
         is_repeated
@@ -58,7 +59,7 @@ mod tests {
     fn only_the_lowest_sequence_begins() {
         let start = Instant::now();
         let mut sequences = FirstSequences::default();
-        let mut note = |id, sequence, now| sequences.note(ProducerStamp { id, epoch: 0, sequence }, now);
+        let mut note = |id, sequence, now| sequences.note(ProducerSequence { id, epoch: 0, sequence }, now);
 
         assert_eq!([7, 8, 8, 7].map(|sequence| note(1, sequence, start)), [false, false, false, true]);
         assert_eq!([7, 6, 7, 6].map(|sequence| note(2, sequence, start)), [false, false, false, true]);

@@ -6,7 +6,7 @@ use tidegate_model::error::{Error, Violation};
 use tidegate_model::metadata::image::{ClusterSecret, MetadataImage};
 use tidegate_model::security::principal::Principal;
 use tidegate_types::producer_id::{FIRST_ASSIGNED_EPOCH, IDEMPOTENCY_KEY_IDS, epoch_in_batch};
-use tidegate_types::{PartitionIndex, ProducerStamp, TopicId};
+use tidegate_types::{PartitionIndex, ProducerSequence, TopicId};
 use twox_hash::XxHash3_64;
 
 /// A keyed hash of a request's content (XXH3). It distinguishes a retry from another request with the same key.
@@ -57,19 +57,19 @@ pub(crate) struct KeyScope {
 ///
 /// # Errors
 /// [`Error::LeaderUnavailable`] if the cluster has no secret yet.
-pub(crate) fn stamp_of_key(
+pub(crate) fn producer_of_key(
     image: &MetadataImage,
     principal: &Principal,
     scope: KeyScope,
     key: &str,
     piece: u64,
     content: i32,
-) -> Result<ProducerStamp, Error> {
+) -> Result<ProducerSequence, Error> {
     let topic = scope.topic.get();
     let partitions = scope.partitions.unwrap_or(0).to_be_bytes();
     let fields = [principal.name().as_bytes(), topic.as_bytes(), key.as_bytes(), &piece.to_be_bytes(), &partitions];
     let fields = if scope.partitions.is_some() { &fields[..] } else { &fields[..4] };
-    Ok(ProducerStamp { id: secret(image)?.derive_id(IDEMPOTENCY_KEY_IDS, fields), epoch: 0, sequence: content })
+    Ok(ProducerSequence { id: secret(image)?.derive_id(IDEMPOTENCY_KEY_IDS, fields), epoch: 0, sequence: content })
 }
 
 /// The stamp of records that a producer sends under a name.
@@ -77,12 +77,12 @@ pub(crate) fn stamp_of_key(
 /// # Errors
 /// [`Error::ProducerFenced`] if the name is bound to a later epoch; [`Error::Invalid`] if the epoch was not assigned;
 /// [`Error::LeaderUnavailable`] if the cluster has no secret yet.
-pub(crate) fn stamp_of_name(
+pub(crate) fn producer_of_name(
     image: &MetadataImage,
     name: &str,
     epoch: i64,
     sequence: i32,
-) -> Result<ProducerStamp, Error> {
+) -> Result<ProducerSequence, Error> {
     let id = match image.producers.get(name) {
         None if epoch < FIRST_ASSIGNED_EPOCH => secret(image)?.id_of_name(name),
         Some(bound) if epoch == bound.epoch => bound.producer_id,
@@ -98,12 +98,12 @@ pub(crate) fn stamp_of_name(
             }]));
         }
     };
-    Ok(ProducerStamp { id, epoch: epoch_in_batch(epoch), sequence })
+    Ok(ProducerSequence { id, epoch: epoch_in_batch(epoch), sequence })
 }
 
 /// The partition for records without a key, if the request has a stamp: a retry has to go to the same partition.
-pub(crate) fn partition_of_stamp(stamp: ProducerStamp, partition_count: u32) -> PartitionIndex {
-    let hash = (stamp.id & (IDEMPOTENCY_KEY_IDS - 1)).cast_unsigned();
+pub(crate) fn partition_of_producer(producer: ProducerSequence, partition_count: u32) -> PartitionIndex {
+    let hash = (producer.id & (IDEMPOTENCY_KEY_IDS - 1)).cast_unsigned();
     PartitionIndex::new(u32::try_from(hash % u64::from(partition_count.max(1))).unwrap_or(0))
 }
 
@@ -121,7 +121,7 @@ mod tests {
         let secret = ClusterSecret::new(bytes);
         let image = MetadataImage { secret: Some(secret), ..MetadataImage::default() };
         let scope = KeyScope { topic: TopicId::new(uuid::Uuid::from_u128(7)), partitions: None };
-        let id_of_key = |piece| stamp_of_key(&image, &Principal::ANONYMOUS, scope, "k", piece, 0).unwrap().id;
+        let id_of_key = |piece| producer_of_key(&image, &Principal::ANONYMOUS, scope, "k", piece, 0).unwrap().id;
         let ids = [3_528_772_265_397_908_704, 6_597_072_189_154_371_190, 5_676_814_576_746_476_022];
         assert_eq!([secret.id_of_name("meter-7"), id_of_key(0), id_of_key(1)], ids);
         let content = |fields: &[&[u8]]| {

@@ -7,11 +7,11 @@
 //! | `producer_ids` | assigning producer ids, and binding names to them |
 //! | `reorder_buffer` | appends that arrived before earlier ones of their producer |
 //! | `first_sequences` | where an unknown producer begins that sends in order |
-//! | `memory_budget` | the node's limit on the memory for producers and keys |
+//! | `memory_limit` | the node's limit on the memory for producers and keys |
 
 mod first_sequences;
 mod identity;
-mod memory_budget;
+mod memory_limit;
 mod producer_ids;
 mod reorder_buffer;
 
@@ -19,17 +19,17 @@ use tidegate_model::error::Error;
 use tidegate_model::metadata::image::BoundEpochs;
 use tidegate_storage::DuplicateCheck;
 use tidegate_storage::producer_state::PlannedState;
-use tidegate_types::{Offset, ProducerId, ProducerStamp};
+use tidegate_types::{Offset, ProducerId, ProducerSequence};
 use tokio::time::Instant;
 
 pub(crate) use self::first_sequences::FirstSequences;
 pub use self::identity::ContentHash;
-pub(crate) use self::identity::{KeyScope, partition_of_stamp, stamp_of_key, stamp_of_name};
-pub(crate) use self::memory_budget::{MemoryBudget, MemoryShare};
+pub(crate) use self::identity::{KeyScope, partition_of_producer, producer_of_key, producer_of_name};
+pub(crate) use self::memory_limit::{MemoryLimit, MemoryUsage};
 pub use self::producer_ids::ProducerIdentity;
 pub(crate) use self::producer_ids::{ProducerIds, check_assigned};
 pub(crate) use self::reorder_buffer::{ReorderBuffer, SequenceGap};
-use crate::append::{Append, Payload};
+use crate::stored::append::{Append, Payload};
 
 /// What the leader does with an append.
 #[derive(Debug)]
@@ -48,21 +48,21 @@ pub(crate) enum Decision {
         below: Offset,
     },
     /// Earlier records of the producer are missing, and may be on their way. Hold the append for them.
-    Hold(SequenceGap),
+    Buffer(SequenceGap),
     Refuse(Error),
 }
 
 impl Decision {
     /// The decision for a batch that cannot have overtaken another one. It is never held: its producer may wait for
     /// all answers before it repeats the missing batch.
-    pub(crate) fn in_order(self, stamp: ProducerStamp, first: &mut FirstSequences, now: Instant) -> Self {
+    pub(crate) fn in_order(self, producer: ProducerSequence, first: &mut FirstSequences, now: Instant) -> Self {
         match self {
-            Self::Hold(gap) if gap.expected.is_some() => Self::Refuse(gap.into()),
-            Self::Hold(_) if first.note(stamp, now) => Self::Write,
-            Self::Hold(_) => Self::Refuse(Error::LeaderUnavailable),
+            Self::Buffer(gap) if gap.expected.is_some() => Self::Refuse(gap.into()),
+            Self::Buffer(_) if first.note(producer, now) => Self::Write,
+            Self::Buffer(_) => Self::Refuse(Error::LeaderUnavailable),
             // This batch can still be refused, or its write can fail.
-            Self::Write if stamp.sequence == 0 => {
-                first.note(stamp, now);
+            Self::Write if producer.sequence == 0 => {
+                first.note(producer, now);
                 Self::Write
             }
             other => other,
@@ -74,48 +74,48 @@ impl Decision {
 /// stamp, one stamp, or one for each of its batches. Several stamps are always those of a key.
 pub(crate) fn decide(append: &Append, state: &PlannedState<'_>, bound_epochs: &BoundEpochs) -> Decision {
     // The producer's name may have been bound to a new epoch while the append waited.
-    if let Some(current) = append.stamps.last().and_then(|(stamp, _)| bound_epochs.fence(*stamp)) {
+    if let Some(current) = append.sequences.last().and_then(|(producer, _)| bound_epochs.fence(*producer)) {
         return Decision::Refuse(Error::ProducerFenced { current });
     }
     if is_unbound(append, bound_epochs) {
         // The name was unbound while the append waited. A retry gets the reason.
         return Decision::Refuse(Error::LeaderUnavailable);
     }
-    match append.stamps.as_slice() {
+    match append.sequences.as_slice() {
         [] => Decision::Write,
-        [(stamp, records)] => decide_one(*stamp, *records, append.was_held, state),
-        stamps => decide_all(stamps, state),
+        [(producer, records)] => decide_one(*producer, *records, append.was_buffered, state),
+        sequences => decide_all(sequences, state),
     }
 }
 
 /// Whether the records have an id that only a bound name can have, and no name is bound to it.
 fn is_unbound(append: &Append, bound_epochs: &BoundEpochs) -> bool {
-    let Some(Payload::Records { producer: Some(stamp), .. }) = append.payload else { return false };
-    matches!(ProducerId::from_i64(stamp.id), Some(ProducerId::Assigned(_))) && !bound_epochs.contains(stamp.id)
+    let Some(Payload::Records { producer: Some(producer), .. }) = append.payload else { return false };
+    matches!(ProducerId::from_i64(producer.id), Some(ProducerId::Assigned(_))) && !bound_epochs.contains(producer.id)
 }
 
-fn decide_one(stamp: ProducerStamp, records: u32, was_held: bool, state: &PlannedState<'_>) -> Decision {
-    match state.check(stamp, records) {
+fn decide_one(producer: ProducerSequence, records: u32, was_buffered: bool, state: &PlannedState<'_>) -> Decision {
+    match state.check(producer, records) {
         DuplicateCheck::New => Decision::Write,
         DuplicateCheck::Written { offset } => Decision::Duplicate(offset, last_offset(offset, records)),
         DuplicateCheck::Forgotten { below } => Decision::Forgotten { below },
         DuplicateCheck::Fenced { current } => Decision::Refuse(Error::ProducerFenced { current: current.into() }),
         DuplicateCheck::Reused => Decision::Refuse(Error::IdempotencyKeyReused),
         // An unknown producer may begin with any sequence, because its earlier records may have expired.
-        DuplicateCheck::Unknown if was_held => Decision::Write,
-        DuplicateCheck::Unknown => Decision::Hold(SequenceGap { stamp, expected: None }),
+        DuplicateCheck::Unknown if was_buffered => Decision::Write,
+        DuplicateCheck::Unknown => Decision::Buffer(SequenceGap { producer, expected: None }),
         DuplicateCheck::Gap { expected } => {
-            let gap = SequenceGap { stamp, expected: Some(expected) };
-            if was_held { Decision::Refuse(gap.into()) } else { Decision::Hold(gap) }
+            let gap = SequenceGap { producer, expected: Some(expected) };
+            if was_buffered { Decision::Refuse(gap.into()) } else { Decision::Buffer(gap) }
         }
     }
 }
 
 /// Decides on the batches of one request with a key.
-fn decide_all(stamps: &[(ProducerStamp, u32)], state: &PlannedState<'_>) -> Decision {
-    let mut found = Vec::with_capacity(stamps.len());
-    for (stamp, records) in stamps {
-        match state.check(*stamp, *records) {
+fn decide_all(sequences: &[(ProducerSequence, u32)], state: &PlannedState<'_>) -> Decision {
+    let mut found = Vec::with_capacity(sequences.len());
+    for (producer, records) in sequences {
+        match state.check(*producer, *records) {
             DuplicateCheck::Written { offset } => found.push(Some((offset, last_offset(offset, *records)))),
             DuplicateCheck::Reused => return Decision::Refuse(Error::IdempotencyKeyReused),
             _ => found.push(None),
@@ -148,7 +148,7 @@ mod tests {
     use tidegate_types::{Moment, TopicConfig};
 
     use super::*;
-    use crate::append::{Acks, AppendReply};
+    use crate::stored::append::{Acks, AppendReply};
 
     fn offset(n: u64) -> Offset {
         Offset::new(n).unwrap()
@@ -156,50 +156,56 @@ mod tests {
 
     /// Expects a decision on batches of two records each, after the batches in `written`.
     fn expect(
-        written: &[(ProducerStamp, u64)],
-        stamps: &[ProducerStamp],
-        was_held: bool,
+        written: &[(ProducerSequence, u64)],
+        sequences: &[ProducerSequence],
+        was_buffered: bool,
         epochs: &BoundEpochs,
         expected: &Decision,
     ) {
         let producers = ProducerState::new(LogConfig::from(&TopicConfig::default()).keys, Moment::default());
         let mut state = producers.plan();
-        written.iter().for_each(|(stamp, at)| state.write(*stamp, 2, offset(*at)));
+        written.iter().for_each(|(producer, at)| state.write(*producer, 2, offset(*at)));
         let lookup = Append::lookup(
-            stamps.iter().map(|stamp| (*stamp, 2)).collect(),
+            sequences.iter().map(|producer| (*producer, 2)).collect(),
             AppendReply::new(Acks::All, crate::Permits::default()).0,
         );
-        let decision = decide(&Append { was_held, ..lookup }, &state, epochs);
-        assert_eq!(format!("{decision:?}"), format!("{expected:?}"), "{written:?} {stamps:?} {was_held}");
+        let decision = decide(&Append { was_buffered, ..lookup }, &state, epochs);
+        assert_eq!(format!("{decision:?}"), format!("{expected:?}"), "{written:?} {sequences:?} {was_buffered}");
     }
 
     /// Sequences that follow are written, earlier ones are duplicates, and later ones are held once. A bound epoch
     /// fences earlier epochs.
     #[test]
     fn numbered_records_are_written_once_and_in_order() {
-        let stamp = |sequence| ProducerStamp { id: NAMED_IDS | 1, epoch: 0, sequence };
-        let gap = SequenceGap { stamp: stamp(5), expected: Some(2) };
+        let producer = |sequence| ProducerSequence { id: NAMED_IDS | 1, epoch: 0, sequence };
+        let gap = SequenceGap { producer: producer(5), expected: Some(2) };
         let mut epochs = BoundEpochs::default();
-        for (sequence, was_held, expected) in [
+        for (sequence, was_buffered, expected) in [
             (2, false, Decision::Write),
             (0, false, Decision::Duplicate(offset(4), offset(5))),
-            (5, false, Decision::Hold(gap)),
+            (5, false, Decision::Buffer(gap)),
             (5, true, Decision::Refuse(gap.into())),
         ] {
-            expect(&[(stamp(0), 4)], &[stamp(sequence)], was_held, &epochs, &expected);
+            expect(&[(producer(0), 4)], &[producer(sequence)], was_buffered, &epochs, &expected);
         }
-        expect(&[], &[stamp(5)], false, &epochs, &Decision::Hold(SequenceGap { expected: None, ..gap }));
-        expect(&[], &[stamp(5)], true, &epochs, &Decision::Write);
+        expect(&[], &[producer(5)], false, &epochs, &Decision::Buffer(SequenceGap { expected: None, ..gap }));
+        expect(&[], &[producer(5)], true, &epochs, &Decision::Write);
         let current = FIRST_ASSIGNED_EPOCH | 2;
         epochs.insert(NAMED_IDS | 1, current);
-        expect(&[(stamp(0), 4)], &[stamp(2)], false, &epochs, &Decision::Refuse(Error::ProducerFenced { current }));
+        expect(
+            &[(producer(0), 4)],
+            &[producer(2)],
+            false,
+            &epochs,
+            &Decision::Refuse(Error::ProducerFenced { current }),
+        );
     }
 
     /// If a crash has cut a request short, the missing batches are written. If only its first keys have expired,
     /// nothing is written.
     #[test]
     fn requests_of_several_batches_are_completed() {
-        let stamp = |id: i64| ProducerStamp { id: IDEMPOTENCY_KEY_IDS | id, epoch: 0, sequence: 7 };
+        let producer = |id: i64| ProducerSequence { id: IDEMPOTENCY_KEY_IDS | id, epoch: 0, sequence: 7 };
         let torn = || Decision::Refuse(Error::Internal("a request is known in the middle only".to_owned()));
         for (written, expected) in [
             (&[][..], Decision::Write),
@@ -209,12 +215,12 @@ mod tests {
             (&[(2, 12), (3, 14)], Decision::Forgotten { below: offset(16) }),
             (&[(2, 12)], torn()),
         ] {
-            let written: Vec<_> = written.iter().map(|(id, at)| (stamp(*id), *at)).collect();
-            expect(&written, &[stamp(1), stamp(2), stamp(3)], false, &BoundEpochs::default(), &expected);
+            let written: Vec<_> = written.iter().map(|(id, at)| (producer(*id), *at)).collect();
+            expect(&written, &[producer(1), producer(2), producer(3)], false, &BoundEpochs::default(), &expected);
         }
-        let other = ProducerStamp { sequence: 8, ..stamp(1) };
+        let other = ProducerSequence { sequence: 8, ..producer(1) };
         expect(
-            &[(stamp(1), 0)],
+            &[(producer(1), 0)],
             &[other],
             false,
             &BoundEpochs::default(),

@@ -10,7 +10,7 @@ use tidegate_model::metadata::command::{Command, CommandRejection, CommandResult
 use tidegate_model::metadata::image::{ClusterSecret, MetadataImage};
 use tidegate_model::metadata::quorum::MetadataQuorum;
 use tidegate_types::producer_id::{CHECK_BITS, NAMED_IDS, epoch_in_batch, number_of};
-use tidegate_types::{ProducerStamp, limits};
+use tidegate_types::{ProducerSequence, limits};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
@@ -145,13 +145,13 @@ pub(super) fn id_of_number(secret: &ClusterSecret, number: i64) -> i64 {
 ///
 /// # Errors
 /// [`Error::UnknownProducerId`]; [`Error::LeaderUnavailable`] if the cluster has no secret yet.
-pub(crate) fn check_assigned(image: &MetadataImage, stamp: ProducerStamp) -> Result<(), Error> {
+pub(crate) fn check_assigned(image: &MetadataImage, producer: ProducerSequence) -> Result<(), Error> {
     let secret = image.secret.ok_or(Error::LeaderUnavailable)?;
-    let number = number_of(stamp.id);
-    let is_assigned = (1..=image.producers.claimed).contains(&number) && stamp.id == id_of_number(&secret, number);
-    if is_assigned && !image.producers.bound_epochs().contains(stamp.id) {
+    let number = number_of(producer.id);
+    let is_assigned = (1..=image.producers.claimed).contains(&number) && producer.id == id_of_number(&secret, number);
+    if is_assigned && !image.producers.bound_epochs().contains(producer.id) {
         Ok(())
     } else {
-        Err(Error::UnknownProducerId(stamp.id))
+        Err(Error::UnknownProducerId(producer.id))
     }
 }

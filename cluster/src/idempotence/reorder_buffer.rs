@@ -4,14 +4,14 @@
 use std::time::Duration;
 
 use tidegate_model::error::Error;
-use tidegate_types::ProducerStamp;
+use tidegate_types::ProducerSequence;
 use tidegate_types::producer_id::sequences_behind;
 use tokio::time::Instant;
 
-use crate::append::Append;
+use crate::stored::append::Append;
 
 /// The longest time for which an append is held.
-const HOLD_TIME: Duration = Duration::from_secs(1);
+const REORDER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The most appends that are held for one producer.
 const PER_PRODUCER_MAX: usize = 4;
 /// The most appends that are held in one partition. They use up the partition's limit on waiting requests.
@@ -21,14 +21,14 @@ const ALL_MAX: usize = 256;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct SequenceGap {
     /// The stamp of the records.
-    pub(crate) stamp: ProducerStamp,
+    pub(crate) producer: ProducerSequence,
     /// The sequence that the partition expects; `None` if it does not know the producer.
     pub(crate) expected: Option<i32>,
 }
 
 impl From<SequenceGap> for Error {
     fn from(gap: SequenceGap) -> Self {
-        Self::SequenceGap { expected: gap.expected.unwrap_or(0), received: gap.stamp.sequence }
+        Self::SequenceGap { expected: gap.expected.unwrap_or(0), received: gap.producer.sequence }
     }
 }
 
@@ -36,11 +36,11 @@ impl From<SequenceGap> for Error {
 #[derive(Debug, Default)]
 pub(crate) struct ReorderBuffer {
     /// In the order of `until`.
-    held: Vec<Held>,
+    buffered: Vec<BufferedAppend>,
 }
 
 #[derive(Debug)]
-struct Held {
+struct BufferedAppend {
     append: Append,
     gap: SequenceGap,
     until: Instant,
@@ -48,10 +48,10 @@ struct Held {
     lookups: Vec<Append>,
 }
 
-impl Held {
+impl BufferedAppend {
     /// The append with its lookups, for the partition's queue.
-    fn release(mut self, was_held: bool) -> impl Iterator<Item = Append> {
-        self.append.was_held = was_held;
+    fn release(mut self, was_buffered: bool) -> impl Iterator<Item = Append> {
+        self.append.was_buffered = was_buffered;
         std::iter::once(self.append).chain(self.lookups)
     }
 
@@ -65,9 +65,9 @@ impl ReorderBuffer {
     /// Holds an append until the missing sequence arrives. A retry replaces the copy that is already held. If the
     /// producer has too many appends here, the one with the highest sequence is refused. A lookup is held only together
     /// with a copy of its request.
-    pub(crate) fn hold(&mut self, append: Append, gap: SequenceGap, now: Instant) {
-        let is_full = self.held.len() >= ALL_MAX;
-        let copy = self.held.iter_mut().find(|held| held.gap.stamp == gap.stamp);
+    pub(crate) fn insert(&mut self, append: Append, gap: SequenceGap, now: Instant) {
+        let is_full = self.buffered.len() >= ALL_MAX;
+        let copy = self.buffered.iter_mut().find(|buffered| buffered.gap.producer == gap.producer);
         match (copy, append.payload.is_some()) {
             (Some(copy), false) => return copy.lookups.push(append),
             (None, false) => return append.reply.send_not_found(),
@@ -78,49 +78,54 @@ impl ReorderBuffer {
             (None, true) if is_full => {
                 return append.reply.send(Err(Error::Overloaded { what: "requests that wait for those before them" }));
             }
-            (None, true) => self.held.push(Held { append, gap, until: now + HOLD_TIME, lookups: Vec::new() }),
+            (None, true) => {
+                self.buffered.push(BufferedAppend { append, gap, until: now + REORDER_TIMEOUT, lookups: Vec::new() })
+            }
         }
-        let stamp = gap.stamp;
-        let of_producer = || self.held.iter().enumerate().filter(|(_, held)| held.gap.stamp.id == stamp.id);
+        let producer = gap.producer;
+        let of_producer =
+            || self.buffered.iter().enumerate().filter(|(_, buffered)| buffered.gap.producer.id == producer.id);
         if of_producer().count() > PER_PRODUCER_MAX
-            && let Some((last, _)) =
-                of_producer().max_by_key(|(_, held)| (held.gap.stamp.epoch, distance(stamp, held.gap.stamp)))
+            && let Some((last, _)) = of_producer()
+                .max_by_key(|(_, buffered)| (buffered.gap.producer.epoch, distance(producer, buffered.gap.producer)))
         {
-            let last = self.held.remove(last);
+            let last = self.buffered.remove(last);
             let error = last.gap.into();
             last.refuse(error);
         }
     }
 
     /// Removes the append with this stamp, whose turn has come, with the lookups of its request.
-    pub(crate) fn take_next(&mut self, stamp: ProducerStamp) -> Vec<Append> {
-        let place = self.held.iter().position(|held| held.gap.stamp == stamp);
-        place.map(|place| self.held.remove(place).release(false).collect()).unwrap_or_default()
+    pub(crate) fn take_next(&mut self, producer: ProducerSequence) -> Vec<Append> {
+        let place = self.buffered.iter().position(|buffered| buffered.gap.producer == producer);
+        place.map(|place| self.buffered.remove(place).release(false).collect()).unwrap_or_default()
     }
 
     /// When the next append has been held long enough.
     pub(crate) fn next_due(&self) -> Option<Instant> {
-        self.held.first().map(|held| held.until)
+        self.buffered.first().map(|buffered| buffered.until)
     }
 
     /// Removes the appends that have been held long enough, for a second and last decision.
     pub(crate) fn take_due(&mut self, now: Instant) -> Vec<Append> {
         let mut due = Vec::new();
-        while self.held.first().is_some_and(|held| held.until <= now) {
-            let first = self.held.remove(0);
-            let stamp = first.gap.stamp;
+        while self.buffered.first().is_some_and(|buffered| buffered.until <= now) {
+            let first = self.buffered.remove(0);
+            let producer = first.gap.producer;
             let is_unknown = first.gap.expected.is_none();
             let mut released = vec![first];
             if is_unknown {
                 // The partition accepts any first sequence of an unknown producer. So the lowest one has to be decided
                 // first.
-                let same = |held: &mut Held| (held.gap.stamp.id, held.gap.stamp.epoch) == (stamp.id, stamp.epoch);
-                released.extend(self.held.extract_if(.., same));
-                released.sort_by_key(|held| distance(stamp, held.gap.stamp));
+                let same = |buffered: &mut BufferedAppend| {
+                    (buffered.gap.producer.id, buffered.gap.producer.epoch) == (producer.id, producer.epoch)
+                };
+                released.extend(self.buffered.extract_if(.., same));
+                released.sort_by_key(|buffered| distance(producer, buffered.gap.producer));
             }
-            for (place, held) in released.into_iter().enumerate() {
-                let was_held = place == 0 || held.until <= now;
-                due.extend(held.release(was_held));
+            for (place, buffered) in released.into_iter().enumerate() {
+                let was_buffered = place == 0 || buffered.until <= now;
+                due.extend(buffered.release(was_buffered));
             }
         }
         due
@@ -128,17 +133,18 @@ impl ReorderBuffer {
 
     /// Refuses all held appends: the partition is being closed.
     pub(crate) fn refuse_all(&mut self) {
-        self.held.drain(..).for_each(|held| {
-            held.lookups
+        self.buffered.drain(..).for_each(|buffered| {
+            buffered
+                .lookups
                 .into_iter()
-                .chain([held.append])
+                .chain([buffered.append])
                 .for_each(|append| append.turn_away(&Error::LeaderUnavailable));
         });
     }
 }
 
 /// The number of records from the sequence of `from` to that of `to`; negative if `to` comes first.
-fn distance(from: ProducerStamp, to: ProducerStamp) -> i64 {
+fn distance(from: ProducerSequence, to: ProducerSequence) -> i64 {
     match sequences_behind(to.sequence, from.sequence) {
         Some(behind) => -i64::from(behind),
         None => sequences_behind(from.sequence, to.sequence).map_or(i64::MAX, i64::from),

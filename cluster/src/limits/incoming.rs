@@ -95,7 +95,7 @@ impl Incoming {
         self.stage = match std::mem::replace(&mut self.stage, Stage::Unreserved) {
             Stage::Unreserved => {
                 let class = SIZE_CLASSES.partition_point(|bound| *bound < missing);
-                wait(self.reserve.share_of_class(class).empty_permit().pause())
+                wait(self.reserve.class_limit(class).empty_permit().pause())
             }
             Stage::Paused(held) => wait(held),
             stage => stage,

@@ -20,9 +20,9 @@ macro_rules! kinds {
             }
 
             /// What errors call a limit of this kind, or a share of it.
-            pub(crate) const fn describe(self, is_share: bool) -> &'static str {
+            pub(crate) const fn describe(self, is_sub_limit: bool) -> &'static str {
                 match self {
-                    $(Self::$variant if is_share => concat!("this user's share of ", $name),)*
+                    $(Self::$variant if is_sub_limit => concat!("this user's share of ", $name),)*
                     $(Self::$variant => $what,)*
                 }
             }

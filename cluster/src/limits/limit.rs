@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tidegate_model::error::Error;
-use tidegate_model::share::share;
+use tidegate_model::user_limit::user_limit;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
@@ -40,13 +40,13 @@ struct Inner {
 struct Queue {
     owners: VecDeque<Owner>,
     tickets: u64,
-    /// The shares of [`Limit::share_of_class`].
+    /// The shares of [`Limit::class_limit`].
     classes: BTreeMap<usize, Weak<Inner>>,
 }
 
 #[derive(Debug)]
 struct Owner {
-    share: Limit,
+    sub_limit: Limit,
     /// When its first waiter arrived. A waiter that gives up does not reset this, because a limit could then be stuck
     /// without any long wait.
     since: Instant,
@@ -113,23 +113,23 @@ impl Limit {
 
     /// Creates a share for one owner. Its permits count here too.
     #[must_use]
-    pub fn share(&self) -> Self {
+    pub fn sub_limit(&self) -> Self {
         Self::below(Some(self.clone()), self.0.kind, self.0.size)
     }
 
     /// The share for one of a few classes of work. Classes take turns as owners do, so that a backlog of one delays the
     /// others only briefly.
     #[must_use]
-    pub fn share_of_class(&self, class: usize) -> Self {
+    pub fn class_limit(&self, class: usize) -> Self {
         let classes = &mut self.0.queue.lock().classes;
         if let Some(known) = classes.get(&class).and_then(Weak::upgrade) {
             return Self(known);
         }
 
-        let share = self.share();
-        classes.retain(|_, share| share.strong_count() > 0);
-        classes.insert(class, Arc::downgrade(&share.0));
-        share
+        let sub_limit = self.sub_limit();
+        classes.retain(|_, sub_limit| sub_limit.strong_count() > 0);
+        classes.insert(class, Arc::downgrade(&sub_limit.0));
+        sub_limit
     }
 
     fn below(parent: Option<Self>, kind: LimitKind, size: usize) -> Self {
@@ -156,13 +156,13 @@ impl Limit {
 
     /// Identifies the owner of this share for as long as the share exists.
     pub(crate) fn owner_key(&self) -> usize {
-        Arc::as_ptr(&self.shares().last().unwrap_or(self).0).addr()
+        Arc::as_ptr(&self.sub_limits().last().unwrap_or(self).0).addr()
     }
 
     /// The most that it may hold now. A share shrinks when others take from the same limit.
     pub fn size(&self) -> usize {
         match self.0.parent.as_ref().filter(|_| self.0.kind.caps_owners()) {
-            Some(parent) => share(self.used(), parent.free()),
+            Some(parent) => user_limit(self.used(), parent.free()),
             None => self.0.size,
         }
     }
@@ -227,7 +227,7 @@ impl Limit {
     }
 
     /// The levels without the whole limit.
-    fn shares(&self) -> impl Iterator<Item = &Self> {
+    fn sub_limits(&self) -> impl Iterator<Item = &Self> {
         self.levels().filter(|level| level.0.parent.is_some())
     }
 
@@ -239,7 +239,7 @@ impl Limit {
     /// block the queue.
     fn fits_beside_paused(&self, waiter: &Waiter) -> bool {
         self.levels().all(|level| {
-            let size = if level.0.parent.is_some() { share(0, level.0.size) } else { level.0.size };
+            let size = if level.0.parent.is_some() { user_limit(0, level.0.size) } else { level.0.size };
             level.paused() == waiter.held || level.paused() + waiter.amount <= size
         })
     }
@@ -299,7 +299,7 @@ impl Limit {
 
         let (grant, mut granted) = oneshot::channel();
         let waiter = Waiter { amount: amount.min(self.0.size - held), held, since: Instant::now(), grant };
-        let _place = Place { share: self, ticket: whole.change_queue(|queue| queue.push(self, waiter)) };
+        let _place = Place { sub_limit: self, ticket: whole.change_queue(|queue| queue.push(self, waiter)) };
         if Instant::now() >= deadline {
             return granted.try_recv().map_err(|_| whole.overloaded());
         }
@@ -308,13 +308,13 @@ impl Limit {
 }
 
 impl Queue {
-    fn push(&mut self, share: &Limit, waiter: Waiter) -> Ticket {
+    fn push(&mut self, sub_limit: &Limit, waiter: Waiter) -> Ticket {
         self.tickets += 1;
         let ticket = Ticket { is_new: waiter.held == 0, number: self.tickets };
-        match self.owners.iter_mut().find(|owner| owner.share == *share) {
+        match self.owners.iter_mut().find(|owner| owner.sub_limit == *sub_limit) {
             Some(owner) => _ = owner.waiters.insert(ticket, waiter),
             None => self.owners.push_back(Owner {
-                share: share.clone(),
+                sub_limit: sub_limit.clone(),
                 since: waiter.since,
                 waiters: [(ticket, waiter)].into(),
             }),
@@ -322,9 +322,9 @@ impl Queue {
         ticket
     }
 
-    fn remove(&mut self, share: &Limit, ticket: Ticket) {
+    fn remove(&mut self, sub_limit: &Limit, ticket: Ticket) {
         self.owners.retain_mut(|owner| {
-            if owner.share == *share {
+            if owner.sub_limit == *sub_limit {
                 owner.waiters.remove(&ticket);
             }
             !owner.waiters.is_empty()
@@ -336,23 +336,24 @@ impl Queue {
     fn serve_next(&mut self) -> Option<(oneshot::Sender<Permit>, Permit)> {
         let mut full = Vec::new();
         let (place, ticket, amount) = self.owners.iter().enumerate().find_map(|(place, owner)| {
-            let (ticket, waiter) = owner.waiters.iter().find(|(_, waiter)| owner.share.fits_beside_paused(waiter))?;
+            let (ticket, waiter) =
+                owner.waiters.iter().find(|(_, waiter)| owner.sub_limit.fits_beside_paused(waiter))?;
             let is_full = |level: &&Limit| {
                 full.contains(level) || (level.used() > level.paused() && level.free() < waiter.amount)
             };
-            let Some(level) = owner.share.shares().filter(is_full).last() else {
+            let Some(level) = owner.sub_limit.sub_limits().filter(is_full).last() else {
                 return Some((place, *ticket, waiter.amount));
             };
-            if *level != owner.share && !full.contains(&level) {
+            if *level != owner.sub_limit && !full.contains(&level) {
                 full.push(level);
             }
             None
         })?;
-        self.owners[place].share.take(amount, |level| level.0.size).ok()?;
+        self.owners[place].sub_limit.take(amount, |level| level.0.size).ok()?;
 
         let mut owner = self.owners.remove(place).expect("the place was just found");
         let waiter = owner.waiters.remove(&ticket).expect("the ticket was just found");
-        let permit = Permit { limit: owner.share.clone(), amount };
+        let permit = Permit { limit: owner.sub_limit.clone(), amount };
         let next_since = owner.waiters.values().next().map(|next| next.since);
         self.owners.extend(next_since.map(|since| Owner { since, ..owner }));
         Some((waiter.grant, permit))
@@ -361,13 +362,13 @@ impl Queue {
 
 /// Leaves the queue when a wait ends in any way.
 struct Place<'l> {
-    share: &'l Limit,
+    sub_limit: &'l Limit,
     ticket: Ticket,
 }
 
 impl Drop for Place<'_> {
     fn drop(&mut self) {
-        self.share.whole().change_queue(|queue| queue.remove(self.share, self.ticket));
+        self.sub_limit.whole().change_queue(|queue| queue.remove(self.sub_limit, self.ticket));
     }
 }
 

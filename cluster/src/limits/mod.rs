@@ -19,4 +19,4 @@ mod tests;
 pub use self::incoming::Incoming;
 pub use self::kind::LimitKind;
 pub use self::limit::{Limit, LimitStatus, Permit, Permits};
-pub(crate) use self::node::{NodeLimits, Shares};
+pub(crate) use self::node::{NodeLimits, UserLimits};

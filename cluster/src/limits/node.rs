@@ -58,13 +58,13 @@ fn size_of(kind: LimitKind, limits: &Limits, cores: usize) -> usize {
 
 /// One owner's share of each limit.
 #[derive(Debug)]
-pub(crate) struct Shares {
+pub(crate) struct UserLimits {
     limits: Vec<Limit>,
     /// The monotonic time at which the rate would have allowed all producer ids that the owner has got.
     producer_ids_until: Mutex<Duration>,
 }
 
-impl Shares {
+impl UserLimits {
     fn new(limit: impl Fn(LimitKind) -> Limit) -> Arc<Self> {
         let limits = LimitKind::ALL.iter().copied().map(limit).collect();
         Arc::new(Self { limits, producer_ids_until: Mutex::default() })
@@ -101,23 +101,23 @@ impl Shares {
 #[derive(Debug)]
 pub(crate) struct NodeLimits {
     /// What trusted callers use.
-    trusted: Arc<Shares>,
+    trusted: Arc<UserLimits>,
     owners: Mutex<Owners>,
 }
 
 #[derive(Debug, Default)]
 struct Owners {
-    shares: HashMap<Principal, Arc<Shares>>,
+    user_limits: HashMap<Principal, Arc<UserLimits>>,
     /// Their number after the last removal of unused ones.
     kept: usize,
 }
 
 impl NodeLimits {
     pub(crate) fn new(limits: &Limits, cores: usize) -> Self {
-        let trusted = Shares::new(|kind| {
+        let trusted = UserLimits::new(|kind| {
             let whole = Limit::new(kind, size_of(kind, limits, cores));
             // Slow clients must leave room for the node's own reads, such as the replay of a coordinator.
-            if kind == LimitKind::Responses { whole.share() } else { whole }
+            if kind == LimitKind::Responses { whole.sub_limit() } else { whole }
         });
         Self { trusted, owners: Mutex::default() }
     }
@@ -133,25 +133,25 @@ impl NodeLimits {
     }
 
     /// The shares of an owner at the monotonic time `now`; without an owner, those of trusted callers.
-    pub(crate) fn shares(&self, owner: Option<&Principal>, now: Duration) -> Arc<Shares> {
+    pub(crate) fn user_limits(&self, owner: Option<&Principal>, now: Duration) -> Arc<UserLimits> {
         let Some(owner) = owner else { return Arc::clone(&self.trusted) };
         let mut owners = self.owners.lock();
-        if let Some(known) = owners.shares.get(owner) {
+        if let Some(known) = owners.user_limits.get(owner) {
             return Arc::clone(known);
         }
 
-        if owners.shares.len() >= (2 * owners.kept).max(OWNERS_KEPT_MIN) {
-            owners.shares.retain(|_, shares| !shares.is_unused(now));
-            owners.kept = owners.shares.len();
+        if owners.user_limits.len() >= (2 * owners.kept).max(OWNERS_KEPT_MIN) {
+            owners.user_limits.retain(|_, user_limits| !user_limits.is_unused(now));
+            owners.kept = owners.user_limits.len();
         }
-        let new = Shares::new(|kind| self.of(kind).share());
-        owners.shares.insert(owner.clone(), Arc::clone(&new));
+        let new = UserLimits::new(|kind| self.of(kind).sub_limit());
+        owners.user_limits.insert(owner.clone(), Arc::clone(&new));
         new
     }
 
     /// All owners that hold something, and some that do not.
-    pub(crate) fn owners(&self) -> HashMap<Principal, Arc<Shares>> {
-        self.owners.lock().shares.clone()
+    pub(crate) fn owners(&self) -> HashMap<Principal, Arc<UserLimits>> {
+        self.owners.lock().user_limits.clone()
     }
 }
 
@@ -159,8 +159,8 @@ impl NodeLimits {
 mod tests {
     use super::*;
 
-    fn shares(limits: &NodeLimits, user: usize) -> Arc<Shares> {
-        limits.shares(Principal::user(&user.to_string()).as_ref(), Duration::ZERO)
+    fn user_limits(limits: &NodeLimits, user: usize) -> Arc<UserLimits> {
+        limits.user_limits(Principal::user(&user.to_string()).as_ref(), Duration::ZERO)
     }
 
     /// Each owner leaves a quarter of what it finds. A trusted caller leaves only room for the node's reads.
@@ -169,27 +169,29 @@ mod tests {
         let limits = NodeLimits::new(&Limits::default(), 1);
         for (kind, trusted) in [(LimitKind::Requests, 64), (LimitKind::Pushes, 64), (LimitKind::Responses, 48)] {
             let part = limits.of(kind).size() / 64;
-            let fill = |shares: Arc<Shares>| Vec::from_iter(std::iter::from_fn(|| shares.of(kind).admit(part).ok()));
-            let held = [1, 1, 2, 3].map(|user| fill(shares(&limits, user)));
+            let fill = |user_limits: Arc<UserLimits>| {
+                Vec::from_iter(std::iter::from_fn(|| user_limits.of(kind).admit(part).ok()))
+            };
+            let held = [1, 1, 2, 3].map(|user| fill(user_limits(&limits, user)));
             assert_eq!(held.each_ref().map(Vec::len), [48, 0, 12, 3], "{kind:?}");
 
             drop(held);
-            assert_eq!(fill(limits.shares(None, Duration::ZERO)).len(), trusted, "{kind:?}");
-            assert_eq!(fill(shares(&limits, 3)).len(), 48);
+            assert_eq!(fill(limits.user_limits(None, Duration::ZERO)).len(), trusted, "{kind:?}");
+            assert_eq!(fill(user_limits(&limits, 3)).len(), 48);
         }
     }
 
     /// The table of owners is bounded, but it forgets nothing that an owner holds or has used up.
     #[test]
-    fn only_unused_shares_are_removed() {
+    fn only_unused_user_limits_are_removed() {
         let limits = NodeLimits::new(&Limits::default(), 1);
-        let _held = shares(&limits, 0).of(LimitKind::Filters).admit(7).unwrap();
-        let ids = |now| (0..20_000).take_while(|_| shares(&limits, 1).count_producer_id(now).is_ok()).count();
+        let _held = user_limits(&limits, 0).of(LimitKind::Filters).admit(7).unwrap();
+        let ids = |now| (0..20_000).take_while(|_| user_limits(&limits, 1).count_producer_id(now).is_ok()).count();
         assert_eq!(ids(Duration::ZERO), 10_000);
 
-        (2..5_000).for_each(|user| drop(shares(&limits, user)));
+        (2..5_000).for_each(|user| drop(user_limits(&limits, user)));
         assert!(limits.owners().len() <= OWNERS_KEPT_MIN);
-        assert_eq!(shares(&limits, 0).of(LimitKind::Filters).used(), 7);
+        assert_eq!(user_limits(&limits, 0).of(LimitKind::Filters).used(), 7);
         assert_eq!(ids(Duration::from_secs(1)), 100);
     }
 }

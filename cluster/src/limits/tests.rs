@@ -37,18 +37,18 @@ fn a_limit_is_exceeded_only_by_an_overdraft() {
     first.shrink_to(8);
     assert_eq!((first.amount(), limit.used()), (8, 8));
 
-    let overdraft = limit.share().overdraw(5);
+    let overdraft = limit.sub_limit().overdraw(5);
     assert!(limit.used() == 13 && limit.admit(1).is_err());
     drop((first, overdraft));
     assert_eq!(limit.used(), 0);
 }
 
 #[test]
-fn a_share_of_a_share_leaves_room_on_both_levels() {
-    let user = Limit::new(LimitKind::Pushes, 64).share();
-    let queues = [user.share(), user.share()];
+fn a_nested_sub_limit_leaves_room_on_both_levels() {
+    let user = Limit::new(LimitKind::Pushes, 64).sub_limit();
+    let queues = [user.sub_limit(), user.sub_limit()];
     let _first = queues[0].admit(36).unwrap();
-    assert_eq!([queues[0].free(), queues[1].free(), user.free(), user.whole().share().free()], [0, 9, 12, 21]);
+    assert_eq!([queues[0].free(), queues[1].free(), user.free(), user.whole().sub_limit().free()], [0, 9, 12, 21]);
 }
 
 #[tokio::test]
@@ -91,9 +91,9 @@ async fn a_waiter_that_gives_up_lets_the_next_one_go() {
 }
 
 #[tokio::test]
-async fn an_owner_that_has_its_share_delays_no_other_one() {
+async fn an_owner_at_its_limit_delays_no_other_one() {
     let limit = Limit::new(LimitKind::KafkaReserve, 100);
-    let [greedy, modest] = [limit.share(), limit.share()];
+    let [greedy, modest] = [limit.sub_limit(), limit.sub_limit()];
     let held = wait(&greedy, 75).await;
     let backlog = [(); 3].map(|()| queued(&greedy, 10));
     assert!(wait(&modest, 10).now_or_never().is_some());
@@ -105,10 +105,10 @@ async fn an_owner_that_has_its_share_delays_no_other_one() {
 #[tokio::test]
 async fn owners_take_turns() {
     let cores = Limit::new(LimitKind::Cores, 1);
-    let shares = [cores.share(), cores.share()];
+    let sub_limits = [cores.sub_limit(), cores.sub_limit()];
     let order = Mutex::new(Vec::new());
     let job = async |owner: usize| {
-        let _core = wait(&shares[owner], 1).await;
+        let _core = wait(&sub_limits[owner], 1).await;
         order.lock().push(owner);
         tokio::task::yield_now().await;
     };
@@ -120,7 +120,7 @@ async fn owners_take_turns() {
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_waiters_are_all_served() {
     let limit = Limit::new(LimitKind::KafkaReserve, 16);
-    let owners = [limit.clone(), limit.share(), limit.share()];
+    let owners = [limit.clone(), limit.sub_limit(), limit.sub_limit()];
     let in_use = Arc::new(AtomicUsize::new(0));
     let tasks = (0..12).map(|task| {
         let owner = owners[task % owners.len()].clone();
@@ -162,15 +162,15 @@ async fn waiters_that_give_up_do_not_hide_a_stall() {
 }
 
 #[tokio::test]
-async fn the_classes_of_an_owner_stay_within_its_share() {
+async fn the_classes_of_an_owner_stay_within_its_limit() {
     let limit = Limit::new(LimitKind::KafkaReserve, 100);
-    let owner = limit.share();
-    let classes = [0, 1, 2].map(|class| owner.share_of_class(class));
+    let owner = limit.sub_limit();
+    let classes = [0, 1, 2].map(|class| owner.class_limit(class));
     let _held = wait(&classes[0], 70).await;
 
-    let _beyond_the_share = queued(&classes[1], 20);
+    let _beyond_the_sub_limit = queued(&classes[1], 20);
     let _behind_it = queued(&classes[2], 1);
-    assert!(wait(&limit.share(), 20).now_or_never().is_some());
+    assert!(wait(&limit.sub_limit(), 20).now_or_never().is_some());
 }
 
 /// A message that needs the reserve from its first byte.
@@ -217,7 +217,7 @@ proptest::proptest! {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
         let _context = runtime.enter();
         let reserve = Limit::new(LimitKind::KafkaReserve, 64 << 20);
-        let owners = [reserve.clone(), reserve.share(), reserve.share()];
+        let owners = [reserve.clone(), reserve.sub_limit(), reserve.sub_limit()];
         let mut open = Vec::from_iter(clients.into_iter().map(|(owner, length, step, pauses)| {
             (incoming(length << 20, &owners[owner]), length << 20, step << 20, pauses)
         }));

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use super::counts::Counts;
 use super::replication::in_sync::Proposals;
 use super::replication::link::Links;
-use crate::idempotence::MemoryBudget;
+use crate::idempotence::MemoryLimit;
 use crate::limits::{Limit, NodeLimits};
 
 /// What a partition uses of its node.
@@ -22,9 +22,9 @@ pub(crate) struct PartitionContext {
     /// Producers are forgotten after so long without a write.
     pub(crate) producer_expiration: Duration,
     /// The pause between two attempts to repair a log after a disk error.
-    pub(crate) mending_backoff: Duration,
+    pub(crate) repair_backoff: Duration,
     /// The limit on the memory for producers and keys.
-    pub(crate) memory: Arc<MemoryBudget>,
+    pub(crate) memory: Arc<MemoryLimit>,
     pub(crate) metadata: watch::Receiver<VersionedImage>,
     pub(crate) counts: Counts,
     /// Counts the appends that the partitions have not answered yet. It has no limit.

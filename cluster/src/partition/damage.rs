@@ -1,7 +1,7 @@
 //! Finds damage in a replica's log: when it is read, and in a scan of what nobody reads.
 //!
 //! A damaged replica raises a fault. The node then gives up its leadership and copies it anew
-//! (`partitions/mending.rs`).
+//! (`replica_manager/repair.rs`).
 
 use bytes::Bytes;
 use tidegate_model::error::Error;

@@ -8,7 +8,7 @@ use super::mailbox::Reply;
 use super::write_batch::WriteBatch;
 
 /// What a disk thread has done with the log.
-pub(super) enum Done {
+pub(super) enum JobOutcome {
     Written(Box<WriteBatch>, Result<(), Error>),
     Job(Reply),
     /// A detached sync has ended.
@@ -17,9 +17,9 @@ pub(super) enum Done {
 }
 
 /// The log as it comes back from a disk thread.
-pub(super) struct Returned {
+pub(super) struct FinishedJob {
     pub(super) log: Box<PartitionLog>,
-    pub(super) done: Done,
+    pub(super) done: JobOutcome,
     /// The result of the sync after the job, if there was one.
     pub(super) synced: Result<(), tidegate_storage::Error>,
 }
@@ -27,7 +27,7 @@ pub(super) struct Returned {
 pub(super) enum LogSlot {
     Idle(Box<PartitionLog>),
     /// A disk thread has the log, and sends it back.
-    Busy(oneshot::Receiver<Returned>),
+    Busy(oneshot::Receiver<FinishedJob>),
     /// A disk thread panicked, or the partition was closed.
     Lost,
 }
@@ -38,11 +38,11 @@ impl LogSlot {
         disk: &DiskPool,
         mut log: Box<PartitionLog>,
         sync: Option<WriteMode>,
-        job: impl FnOnce(&mut PartitionLog) -> Done + Send + 'static,
+        job: impl FnOnce(&mut PartitionLog) -> JobOutcome + Send + 'static,
     ) -> Self {
         let (sender, returned) = oneshot::channel();
         // If the task has ended with its runtime, the log is closed here.
-        let send = move |log, done, synced| drop(sender.send(Returned { log, done, synced }));
+        let send = move |log, done, synced| drop(sender.send(FinishedJob { log, done, synced }));
         match sync {
             Some(mode) => disk.write_and_sync(log, mode, job, send),
             None => disk.submit(move || {
@@ -54,13 +54,13 @@ impl LogSlot {
     }
 
     /// Takes the idle log as if a disk thread had returned it after a sync.
-    pub(super) fn take_synced(&mut self) -> Option<Returned> {
+    pub(super) fn take_synced(&mut self) -> Option<FinishedJob> {
         let Self::Idle(log) = std::mem::replace(self, Self::Lost) else { return None };
-        Some(Returned { log, done: Done::Synced, synced: Ok(()) })
+        Some(FinishedJob { log, done: JobOutcome::Synced, synced: Ok(()) })
     }
 
     /// Waits until the disk thread returns the log; `None` if the thread panicked.
-    pub(super) async fn returned(&mut self) -> Option<Returned> {
+    pub(super) async fn returned(&mut self) -> Option<FinishedJob> {
         match self {
             Self::Busy(returned) => returned.await.ok(),
             Self::Idle(_) | Self::Lost => std::future::pending().await,

@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use futures_util::future::OptionFuture;
 use tidegate_model::error::Error;
-use tidegate_model::metadata::evidence::LogTip;
+use tidegate_model::metadata::election::LogEnd;
 use tidegate_model::metadata::image::NodeState;
 use tidegate_storage::{LogConfig, LogReader, PartitionLog};
 use tidegate_types::topic_config::Durability;
@@ -31,14 +31,14 @@ use super::context::PartitionContext;
 use super::directory_tasks::DirectoryTasks;
 use super::disk_faults::DiskFaults;
 use super::leader::{Leader, LeaderContext};
-use super::log_slot::{Done, LogSlot, Returned};
+use super::log_slot::{FinishedJob, JobOutcome, LogSlot};
 use super::mailbox::{LogJob, Message, finish_tasks, refuse};
 use super::replication::hand_over::HandOver;
 use super::replication::high_watermark::PartitionOffsets;
-use super::replication::in_sync::Review;
+use super::replication::in_sync::InSyncContext;
 use super::role::Assignment;
 use crate::faults::Reporter;
-use crate::idempotence::MemoryShare;
+use crate::idempotence::MemoryUsage;
 
 pub(super) struct LogTask {
     id: TopicPartition,
@@ -54,7 +54,7 @@ pub(super) struct LogTask {
     jobs: VecDeque<LogJob>,
     leader: Leader,
     hand_over: HandOver,
-    memory: MemoryShare,
+    memory: MemoryUsage,
     faults: DiskFaults,
     tasks: DirectoryTasks,
     /// When unsynced records have to be synced (`flush.ms`).
@@ -76,9 +76,9 @@ impl LogTask {
         let mut leader = Leader::new(assignment, config.borrow().durability, &log);
         leader.restore(log.saved_high_watermark());
 
-        let memory = MemoryShare::new(Arc::clone(&context.memory), log.producers(), Instant::now());
+        let memory = MemoryUsage::new(Arc::clone(&context.memory), log.producers(), Instant::now());
         Self {
-            faults: DiskFaults::new(reporter, context.mending_backoff),
+            faults: DiskFaults::new(reporter, context.repair_backoff),
             offsets: watch::Sender::new(leader.offsets().with_stable_ends(&log.reader())),
             id,
             topic: assignment.topic,
@@ -146,10 +146,10 @@ impl LogTask {
     /// Proposes a change of the in-sync replicas, if one is needed. Returns when to look again.
     fn review_in_sync(&mut self) -> Option<Instant> {
         let (proposal, review_at) =
-            self.leader.review_in_sync(Review { now: Instant::now, metadata: &self.context.metadata });
+            self.leader.review_in_sync(InSyncContext { now: Instant::now, metadata: &self.context.metadata });
         if let Some(proposal) = proposal {
-            let floor = proposal.confirmed.map(|end| LogTip::below(end, &self.reader.epochs()));
-            self.context.proposals.add((self.topic, self.id.partition), proposal, floor);
+            let epoch_start = proposal.confirmed.map(|end| LogEnd::below(end, &self.reader.epochs()));
+            self.context.proposals.add((self.topic, self.id.partition), proposal, epoch_start);
         }
         review_at
     }
@@ -182,7 +182,7 @@ impl LogTask {
                 }
                 Message::Close(reply) => {
                     self.tasks.cancel();
-                    self.leader.refuse_held();
+                    self.leader.refuse_buffered();
                     self.closing.push(reply);
                 }
             }
@@ -220,11 +220,11 @@ impl LogTask {
         // A log that is being closed is repaired by the next start.
         if self.closing.is_empty() && self.faults.repair_at().is_some_and(|at| at <= instant) {
             self.faults.clear_schedule();
-            return LogSlot::submit(&self.context.disk, log, None, move |log| Done::Repaired(log.mend(now)));
+            return LogSlot::submit(&self.context.disk, log, None, move |log| JobOutcome::Repaired(log.repair(now)));
         }
         if let Some(job) = self.jobs.pop_front() {
             let sync = job.synced.map(|append| append.mode(&log));
-            return LogSlot::submit(&self.context.disk, log, sync, |log| Done::Job((job.run)(Some(log))));
+            return LogSlot::submit(&self.context.disk, log, sync, |log| JobOutcome::Job((job.run)(Some(log))));
         }
         let image = Arc::clone(&self.context.metadata.borrow().image);
         let topic = image.topic(self.id.topic.as_str());
@@ -260,7 +260,7 @@ impl LogTask {
                 // The task may have ended with its runtime.
                 let _ = sender.send(log.log_end());
             }
-            Done::Written(write, result)
+            JobOutcome::Written(write, result)
         })
     }
 
@@ -291,9 +291,9 @@ impl LogTask {
     }
 
     /// Takes the log back, and answers the appends and jobs that are done.
-    fn finish_job(&mut self, done: Option<Returned>) {
+    fn finish_job(&mut self, done: Option<FinishedJob>) {
         self.written = None;
-        let Some(Returned { mut log, done, synced }) = done else {
+        let Some(FinishedJob { mut log, done, synced }) = done else {
             // The disk thread panicked. What it has written is not known.
             self.log = LogSlot::Lost;
             return;
@@ -301,7 +301,7 @@ impl LogTask {
         let has_detached_failed = log.take_detached_syncs().is_err();
         // First, so that a client whose write has failed finds the reason in the node's health.
         self.faults.check(&log);
-        if let Done::Repaired(result) = &done {
+        if let JobOutcome::Repaired(result) = &done {
             self.finish_repair(&log, result);
         }
         self.leader.advance(&log);
@@ -309,14 +309,14 @@ impl LogTask {
         // Before the offsets are updated: with `durability=replicated`, that acknowledges written records, also if
         // their sync has failed.
         let reply = match done {
-            Done::Written(write, written) => {
+            JobOutcome::Written(write, written) => {
                 if let Some(error) = written.err().or(synced.err().map(|_| Error::WriteOutcomeUnknown)) {
                     self.leader.write_failed(*write, &error, &log);
                 }
                 None
             }
-            Done::Job(reply) => Some((reply, synced)),
-            Done::Synced | Done::Repaired(_) => None,
+            JobOutcome::Job(reply) => Some((reply, synced)),
+            JobOutcome::Synced | JobOutcome::Repaired(_) => None,
         };
         if has_detached_failed {
             self.leader.sync_failed(&log);

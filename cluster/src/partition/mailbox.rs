@@ -7,7 +7,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::directory_tasks::DirectoryTasks;
 use super::role::{Assignment, ReplicaProgress};
-use crate::append::Append;
+use crate::stored::append::Append;
 
 /// A job that needs the log.
 pub(super) struct LogJob {

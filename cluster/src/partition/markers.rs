@@ -4,22 +4,22 @@ use std::time::Duration;
 
 use tidegate_model::error::Error;
 use tidegate_model::marker::{Marker, MarkerReceipt};
-use tidegate_model::passes::{KafkaProducer, TransactionPass};
+use tidegate_model::verification::{KafkaProducer, VerificationGuard};
 use tidegate_types::{LeaderEpoch, Offset, Outcome, ProducerEpoch};
 use tokio::time::{Instant, timeout_at};
 
 use super::mailbox::Message;
-use super::{Partition, Standstill};
-use crate::append::{Acks, Append, AppendReply, DuplicateStatus, Payload};
+use super::{Partition, StableOffsetStall};
+use crate::stored::append::{Acks, Append, AppendReply, DuplicateStatus, Payload};
 
 /// How long commits wait for an older transaction. Most transactions end sooner.
 const OLDER_WAIT: Duration = Duration::from_millis(50);
 
 impl Partition {
     /// The pass of a producer in the current leader epoch.
-    pub(crate) fn pass(&self, holder: &KafkaProducer) -> TransactionPass {
+    pub(crate) fn guard(&self, holder: &KafkaProducer) -> VerificationGuard {
         let epoch = self.epoch();
-        self.passes.lock().take(holder, epoch)
+        self.guards.lock().take(holder, epoch)
     }
 
     /// Revokes the passes of a producer. Returns the first offset of its open transaction when all its batches are
@@ -27,7 +27,7 @@ impl Partition {
     ///
     /// # Errors
     /// As [`Partition::end_transaction`].
-    pub(crate) async fn seal(&self, producer: ProducerEpoch) -> Result<Option<Offset>, Error> {
+    pub(crate) async fn revoke_guards(&self, producer: ProducerEpoch) -> Result<Option<Offset>, Error> {
         // This marker names no transaction, so it only waits.
         let first_offset = Some(Offset::MAX);
         let marker = Marker { producer, first_offset, outcome: Outcome::Abort, coordinator_epoch: LeaderEpoch::ZERO };
@@ -47,7 +47,7 @@ impl Partition {
         marker: Marker,
         visible_at: Option<Offset>,
     ) -> Result<MarkerReceipt, Error> {
-        self.passes.lock().revoke(marker.producer);
+        self.guards.lock().revoke(marker.producer);
 
         let admitted = vec![self.markers.admit(1)?, self.context.appends.admit(1)?];
         let (reply, result) = AppendReply::new(Acks::All, admitted.into());
@@ -71,7 +71,7 @@ impl Partition {
                 return true;
             }
 
-            let deadline = self.standing_since(last_stable, start) + OLDER_WAIT;
+            let deadline = self.stalled_since(last_stable, start) + OLDER_WAIT;
             if Instant::now() >= deadline || !matches!(timeout_at(deadline, offsets.changed()).await, Ok(Ok(()))) {
                 return false;
             }
@@ -79,9 +79,9 @@ impl Partition {
     }
 
     /// When the first commit began to wait at this last stable offset. The caller began at `since`.
-    fn standing_since(&self, last_stable: Offset, since: Instant) -> Instant {
-        let mut standstill = self.standstill.lock();
-        standstill.take_if(|known| known.last_stable != last_stable);
-        standstill.get_or_insert(Standstill { last_stable, since }).since.min(since)
+    fn stalled_since(&self, last_stable: Offset, since: Instant) -> Instant {
+        let mut stall = self.stall.lock();
+        stall.take_if(|known| known.last_stable != last_stable);
+        stall.get_or_insert(StableOffsetStall { last_stable, since }).since.min(since)
     }
 }

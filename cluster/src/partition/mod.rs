@@ -44,8 +44,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use parking_lot::Mutex;
 use tidegate_model::error::Error;
-use tidegate_model::passes::{Passes, TransactionPass};
 use tidegate_model::tasks::spawn;
+use tidegate_model::verification::{VerificationGuard, VerificationGuards};
 use tidegate_storage::producer_state::SharedIdempotencyKeys;
 use tidegate_storage::{Compactor, LogReader, PartitionLog};
 use tidegate_types::{LeaderEpoch, Limits, Offset, TopicConfig, TopicPartition};
@@ -67,9 +67,11 @@ pub(crate) use self::replication::in_sync::Proposals;
 pub use self::role::RoleChange;
 pub(crate) use self::role::{Assignment, OnlineNode};
 pub(crate) use self::sync_pacing::SyncPacing;
-use crate::append::{Acks, Append, AppendReceipt, AppendReply, BatchStamps, Payload, PendingAppend, Redirect};
 use crate::faults::Reporter;
 use crate::limits::{Limit, LimitKind, Permits};
+use crate::stored::append::{
+    Acks, Append, AppendReceipt, AppendReply, BatchSequences, Payload, PendingAppend, Redirect,
+};
 
 /// The handle of an open partition.
 #[derive(Debug)]
@@ -84,8 +86,8 @@ pub(crate) struct Partition {
     segments: Limit,
     /// Markers have their own limit, so that a partition with too many appends still ends its transactions.
     markers: Limit,
-    passes: Mutex<Passes>,
-    standstill: Mutex<Option<Standstill>>,
+    guards: Mutex<VerificationGuards>,
+    stall: Mutex<Option<StableOffsetStall>>,
     config: watch::Sender<TopicConfig>,
     offsets: watch::Receiver<PartitionOffsets>,
     reader: LogReader,
@@ -119,7 +121,7 @@ impl QueueLimits {
 
 /// A last stable offset that has kept a commit waiting.
 #[derive(Debug)]
-struct Standstill {
+struct StableOffsetStall {
     last_stable: Offset,
     since: Instant,
 }
@@ -147,8 +149,8 @@ pub(crate) struct AppendSlot {
     pub(crate) known_partitions: Option<u32>,
     /// As [`Append::expected_offset`].
     pub(crate) expected_offset: Option<Offset>,
-    /// As [`Append::pass`].
-    pub(crate) pass: Option<TransactionPass>,
+    /// As [`Append::guard`].
+    pub(crate) guard: Option<VerificationGuard>,
 }
 
 /// The room in the mailbox for messages besides appends and markers. Few can arrive at once, because trims and
@@ -191,8 +193,8 @@ impl Partition {
             in_order_queue: QueueLimits::new(limits),
             segments: Limit::new(LimitKind::Segments, 1),
             markers: Limit::new(LimitKind::Markers, limits.partition_in_flight_requests),
-            passes: Mutex::default(),
-            standstill: Mutex::default(),
+            guards: Mutex::default(),
+            stall: Mutex::default(),
             config,
             offsets,
             reader,
@@ -310,7 +312,7 @@ impl Partition {
             is_in_order: false,
             known_partitions: None,
             expected_offset: None,
-            pass: None,
+            guard: None,
         })
     }
 
@@ -321,12 +323,12 @@ impl Partition {
     ///
     /// # Errors
     /// The errors that an append with these stamps gets. If the write of the copy fails, its error.
-    pub(crate) async fn find_duplicate(&self, stamps: BatchStamps) -> Result<Option<AppendReceipt>, Error> {
+    pub(crate) async fn find_duplicate(&self, sequences: BatchSequences) -> Result<Option<AppendReceipt>, Error> {
         let slot = self.slot(
-            vec![self.queue.bytes.admit(size_of_val(stamps.as_slice()))?, self.queue.requests.admit(1)?].into(),
+            vec![self.queue.bytes.admit(size_of_val(sequences.as_slice()))?, self.queue.requests.admit(1)?].into(),
         )?;
         let (reply, result) = AppendReply::new(Acks::All, slot.admitted);
-        slot.place.send(Message::Append(Append::lookup(stamps, reply)));
+        slot.place.send(Message::Append(Append::lookup(sequences, reply)));
         // The partition was closed before the lookup was answered.
         result.await.unwrap_or(Err(Error::WriteTimeout))
     }
@@ -396,7 +398,7 @@ impl AppendSlot {
     /// Queues the batches of a coordinator with `acks=all`. It is the only writer, and has checked their producers.
     pub(crate) fn send_unchecked(self, batches: Vec<tidegate_types::RecordBatch>, bytes: usize) -> PendingAppend {
         let (reply, result) = AppendReply::new(Acks::All, self.admitted);
-        let append = Append { stamps: Vec::new(), ..Append::new(Payload::Batches(batches), bytes, reply) };
+        let append = Append { sequences: Vec::new(), ..Append::new(Payload::Batches(batches), bytes, reply) };
         self.place.send(Message::Append(append));
         PendingAppend::new(result)
     }
@@ -409,7 +411,7 @@ impl AppendSlot {
             is_in_order: self.is_in_order,
             known_partitions: self.known_partitions,
             expected_offset: self.expected_offset,
-            pass: self.pass,
+            guard: self.guard,
             ..Append::new(payload, bytes, reply)
         }));
         PendingAppend::new(result)

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use tidegate_model::error::Error;
 use tidegate_types::Offset;
 
-use crate::append::{AppendReceipt, AppendReply};
+use crate::stored::append::{AppendReceipt, AppendReply};
 
 /// Appends that wait for the high watermark.
 #[derive(Debug, Default)]
@@ -46,7 +46,7 @@ mod tests {
     use tokio::sync::oneshot;
 
     use super::*;
-    use crate::append::{Acks, AppendResult, DuplicateStatus};
+    use crate::stored::append::{Acks, AppendResult, DuplicateStatus};
 
     fn offset(n: u64) -> Offset {
         Offset::new(n).unwrap()

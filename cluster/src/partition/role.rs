@@ -66,8 +66,8 @@ pub(crate) struct Assignment {
     pub(crate) partition_epoch: u32,
     /// Whether the high watermark stands still until the leader has confirmed its in-sync replicas.
     pub(crate) is_unconfirmed: bool,
-    /// As [`tidegate_model::metadata::evidence::Evidence::is_short`].
-    pub(crate) is_short: bool,
+    /// As [`tidegate_model::metadata::election::ElectionState::is_under_min_isr`].
+    pub(crate) is_under_min_isr: bool,
     /// Whether the controller could elect this replica without comparing its log with the others.
     pub(crate) is_trusted: bool,
     pub(crate) moving: Option<Box<PartitionMove>>,
@@ -98,10 +98,10 @@ impl Assignment {
             followers: others(&state.replicas),
             in_sync_min,
             partition_epoch,
-            is_unconfirmed: state.evidence.is_unconfirmed,
-            is_short: state.evidence.is_short,
+            is_unconfirmed: state.election.is_unconfirmed,
+            is_under_min_isr: state.election.is_under_min_isr,
             is_trusted: state.in_sync.contains(&node)
-                || (state.eligible.contains(&node) && !state.evidence.doubts.contains_key(&node)),
+                || (state.eligible.contains(&node) && !state.election.loss_risks.contains_key(&node)),
             moving: state.moving.clone(),
         })
     }
@@ -160,7 +160,7 @@ impl Assignment {
             in_sync_min: 1,
             partition_epoch: 0,
             is_unconfirmed: false,
-            is_short: false,
+            is_under_min_isr: false,
             is_trusted: true,
             moving: None,
         }

@@ -10,19 +10,19 @@ use tidegate_storage::{DiskPool, Store};
 use tidegate_types::producer_id::IDEMPOTENCY_KEY_IDS;
 use tidegate_types::time::ManualClock;
 use tidegate_types::{
-    Clock, Encoding, NodeId, PartitionIndex, ProducerStamp, RecordSetBuilder, Timestamp, TopicId, TopicName,
+    Clock, Encoding, NodeId, PartitionIndex, ProducerSequence, RecordSetBuilder, Timestamp, TopicId, TopicName,
 };
 use uuid::Uuid;
 
 use super::*;
-use crate::idempotence::MemoryBudget;
+use crate::idempotence::MemoryLimit;
 
 struct Fixture {
     partition: Arc<Partition>,
     pool: Arc<DiskPool>,
     disk: Faulty,
     clock: Arc<ManualClock>,
-    memory: Arc<MemoryBudget>,
+    memory: Arc<MemoryLimit>,
 }
 
 impl Fixture {
@@ -30,7 +30,7 @@ impl Fixture {
         let disk = Faulty::new();
         let pool = Arc::new(DiskPool::new(1, ()).unwrap());
         let clock = Arc::new(ManualClock::at(Timestamp::from_millis(1_763_709_600_000)));
-        let memory = MemoryBudget::new(usize::MAX, Duration::from_millis(1));
+        let memory = MemoryLimit::new(usize::MAX, Duration::from_millis(1));
         let id = TopicPartition { topic: TopicName::new("t").unwrap(), partition: PartitionIndex::new(0) };
         let store = Store::open(Arc::new(disk.clone()), Path::new("/data"), NodeId::new(1), Uuid::nil()).unwrap();
         let config = TopicConfig::default();
@@ -39,7 +39,7 @@ impl Fixture {
             disk: Arc::clone(&pool),
             clock: Arc::clone(&clock) as _,
             producer_expiration: Duration::from_secs(86_400),
-            mending_backoff: Duration::from_secs(36_000),
+            repair_backoff: Duration::from_secs(36_000),
             memory: Arc::clone(&memory),
             metadata: watch::channel(VersionedImage::default()).1,
             counts: Counts::new(),
@@ -78,18 +78,18 @@ impl Fixture {
         for _ in 0..2 {
             set.push(self.clock.wall(), Encoding::Text, None, Some(b"v"), [].into_iter()).unwrap();
         }
-        let payload = Payload::Records { set: set.finish(), producer: Some(stamp(key)) };
+        let payload = Payload::Records { set: set.finish(), producer: Some(producer_at(key)) };
         self.partition.reserve(100, &Limit::new(LimitKind::Requests, 100)).unwrap().send(payload, 100, Acks::All)
     }
 
     async fn find(&self, key: i64) -> Result<Option<u64>, Error> {
-        let found = self.partition.find_duplicate(vec![(stamp(key), 2)]).await?;
+        let found = self.partition.find_duplicate(vec![(producer_at(key), 2)]).await?;
         Ok(found.map(|receipt| receipt.base_offset.get()))
     }
 }
 
-fn stamp(key: i64) -> ProducerStamp {
-    ProducerStamp { id: IDEMPOTENCY_KEY_IDS | key, epoch: 0, sequence: 7 }
+fn producer_at(key: i64) -> ProducerSequence {
+    ProducerSequence { id: IDEMPOTENCY_KEY_IDS | key, epoch: 0, sequence: 7 }
 }
 
 /// A lookup finds a copy that is being written and a copy that waits behind it. It returns their offsets only when they
@@ -125,7 +125,7 @@ async fn a_lookup_finds_copies_on_their_way_to_the_disk() {
 async fn idle_partitions_drop_expired_keys() {
     let fixture = Fixture::start();
     fixture.append(1).wait(Duration::from_secs(60)).await.unwrap();
-    assert!(fixture.memory.bytes_used() > 0 && fixture.partition.keys().find(stamp(1).id).is_some());
+    assert!(fixture.memory.bytes_used() > 0 && fixture.partition.keys().find(producer_at(1).id).is_some());
     fixture.clock.advance(Duration::from_millis(TopicConfig::default().key_window_ms.unsigned_abs()));
     let dropped = async {
         while fixture.memory.bytes_used() > 0 {
@@ -133,6 +133,6 @@ async fn idle_partitions_drop_expired_keys() {
         }
     };
     tokio::time::timeout(Duration::from_secs(60), dropped).await.expect("the key is never dropped");
-    assert!(fixture.partition.keys().find(stamp(1).id).is_none());
+    assert!(fixture.partition.keys().find(producer_at(1).id).is_none());
     fixture.partition.close().await.unwrap();
 }

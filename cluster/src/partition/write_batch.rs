@@ -14,7 +14,7 @@ use tidegate_types::{BatchBuilder, LeaderEpoch, Offset, RecordBatch, SequencedBa
 use tokio::sync::Notify;
 
 use super::counts::Counts;
-use crate::append::{Append, AppendReceipt, AppendReply, Payload};
+use crate::stored::append::{Append, AppendReceipt, AppendReply, Payload};
 
 /// The most bytes of one write, unless a single append is larger. That is enough for the disk's full speed, and does
 /// not delay later appends for long.
@@ -95,11 +95,11 @@ impl WriteBatch {
             self.end.checked_add(payload.offset_count()).ok_or_else(|| Error::Internal(NO_OFFSETS.to_owned()))?;
         self.bytes += bytes;
         match payload {
-            Payload::Records { set, producer: Some(stamp) } => {
+            Payload::Records { set, producer: Some(producer) } => {
                 self.finish_shared();
                 let mut builder = BatchBuilder::with_capacity(set.bytes());
                 builder.push(&set);
-                self.batches.push(builder.finish_for(stamp));
+                self.batches.push(builder.finish_for(producer));
             }
             Payload::Records { set, producer: None } => {
                 let batch_bytes_max = limits::COALESCE_BYTES_MAX.min(self.config.batch_bytes_max);
@@ -154,7 +154,7 @@ impl WriteBatch {
         if written.is_ok() {
             let keys = log.producers().keys();
             for (reply, receipt) in self.take_unanswered() {
-                reply.send(Ok(receipt.with_key_window(|| keys.held_ms())));
+                reply.send(Ok(receipt.with_key_window(|| keys.remembered_ms())));
             }
         }
         written
@@ -202,13 +202,13 @@ fn sequence(
     let mut sequenced = Vec::with_capacity(batches.len());
     // A compressed batch from a client may be far larger when it is unpacked. Beyond this many bytes, batches keep
     // their codec.
-    let mut unpacked_bytes_max = limits::BODY_BYTES_DEFAULT;
+    let mut decompressed_bytes_max = limits::BODY_BYTES_DEFAULT;
     for mut batch in batches {
         if let Some(codec) = config.compression {
-            let recompressed = batch.recompress(codec, config.batch_bytes_max.min(unpacked_bytes_max));
+            let recompressed = batch.recompress(codec, config.batch_bytes_max.min(decompressed_bytes_max));
             batch = recompressed.map_err(|error| Error::Internal(format!("a batch was not compressed: {error}")))?;
         }
-        unpacked_bytes_max = unpacked_bytes_max.saturating_sub(batch.len());
+        decompressed_bytes_max = decompressed_bytes_max.saturating_sub(batch.len());
         if let Some(now) = append_time {
             batch = batch.with_append_time(now);
         }

@@ -72,11 +72,11 @@ pub enum Kind {
     /// The leader of the metadata quorum sends a part of a snapshot.
     RaftSnapshot,
     /// The leader of the metadata quorum says that it is alive. The answer waits for no disk.
-    RaftPulse,
+    RaftKeepAlive,
     /// A member asks the leader of the metadata quorum for the index of the last committed entry.
     Barrier,
     /// A member asks another one for the version of its metadata.
-    Confirm,
+    NodeLease,
     /// A member passes a command to the leader of the metadata quorum.
     Propose,
     /// A node asks who is at an address.

@@ -106,7 +106,7 @@ pub(crate) enum ReplicaCall {
         ends: LogEnds,
         known: KnownOffsets,
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        trouble: Option<Trouble>,
+        problem: Option<FollowerProblem>,
         /// The reassignment that was adding this replica when it began to follow.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         added_by: Option<u64>,
@@ -118,7 +118,7 @@ pub(crate) enum ReplicaCall {
 /// Why a follower has not stored the last batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Trouble {
+pub(crate) enum FollowerProblem {
     /// Its disk has no space. The leader answers at once, without batches.
     DiskFull,
     /// They were damaged. The leader verifies the next ones before it sends them.
@@ -202,7 +202,7 @@ mod tests {
             topic: TopicId::new(Uuid::from_u128(1)),
             partition: PartitionIndex::new(2),
             leader_epoch: LeaderEpoch::new(3),
-            call: ReplicaCall::Fetch { ends, known: KnownOffsets::default(), trouble: None, added_by: None },
+            call: ReplicaCall::Fetch { ends, known: KnownOffsets::default(), problem: None, added_by: None },
         };
         let json = r#"{"topic":"00000000-0000-0000-0000-000000000001","partition":2,"leader_epoch":3,"call":{"fetch":{"ends":{"log_end":7,"synced_end":5},"known":{"log_start":0,"high_watermark":0}}}}"#;
         assert_eq!(serde_json::to_string(&request).unwrap(), json);

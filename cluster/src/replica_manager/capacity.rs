@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tidegate_model::error::{Error, Violation};
 use tidegate_model::metadata::image::MetadataImage;
 use tidegate_model::security::principal::Principal;
-use tidegate_model::share::share;
+use tidegate_model::user_limit::user_limit;
 use tidegate_types::NodeId;
 
 use super::registry::PartitionRegistry;
@@ -34,7 +34,7 @@ impl ReplicaCounts {
 
     /// The replicas that an owner may have, if the node takes `most`.
     pub(crate) fn limit(&self, owner: &Principal, most: usize) -> usize {
-        share(self.of(owner), most.saturating_sub(self.total))
+        user_limit(self.of(owner), most.saturating_sub(self.total))
     }
 
     fn of(&self, owner: &Principal) -> usize {

@@ -59,8 +59,11 @@ impl PartitionRegistry {
                 return None;
             }
             let policy = CompactionPolicy::from(&candidate.topic.config);
-            let ratio =
-                candidate.partition.compactor().look(&policy, candidate.partition.offsets().last_stable, now)?;
+            let ratio = candidate.partition.compactor().compaction_due(
+                &policy,
+                candidate.partition.offsets().last_stable,
+                now,
+            )?;
             Some((ratio, candidate))
         };
         let mut dirty: Vec<(DirtyRatio, Candidate)> = candidates.into_iter().filter_map(dirty_ratio).collect();

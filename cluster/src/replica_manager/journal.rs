@@ -28,12 +28,12 @@ impl PartitionRegistry {
             let (maintained, settled) = tokio::join!(maintain, self.settle_due());
             if let Ok(Err(error)) = maintained {
                 tracing::warn!(%error, "the journal lacks a file or a checkpoint; partitions may have to sync their own files");
-                sleep(self.config.mending_backoff).await;
+                sleep(self.config.repair_backoff).await;
             } else if settled == 0 {
                 tokio::select! {
                     () = work.notified() => {}
                     // A partition that is being opened cannot be found yet.
-                    () = sleep(self.config.mending_backoff), if !self.store.journal().due().is_empty() => {}
+                    () = sleep(self.config.repair_backoff), if !self.store.journal().due().is_empty() => {}
                 }
             }
         }

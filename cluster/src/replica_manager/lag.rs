@@ -10,11 +10,11 @@ use tokio::time::Instant;
 
 /// The partitions with a follower that is behind.
 #[derive(Debug, Default)]
-pub(super) struct ReplicaLag(HashMap<PartitionId, Unreached>);
+pub(super) struct ReplicaLag(HashMap<PartitionId, LagSample>);
 
 /// An end of the leader's log that a follower has not reached.
 #[derive(Debug, Clone, Copy)]
-struct Unreached {
+struct LagSample {
     end: Offset,
     since: Instant,
 }
@@ -31,7 +31,7 @@ impl ReplicaLag {
         for (id, leader, follower) in ends.filter(|(_, leader, follower)| follower < leader) {
             records = records.max(leader.since(follower));
             let earlier = before.get(&id).copied().filter(|unreached| follower < unreached.end);
-            self.0.insert(id, earlier.unwrap_or(Unreached { end: leader, since: now }));
+            self.0.insert(id, earlier.unwrap_or(LagSample { end: leader, since: now }));
         }
         (records, self.0.values().map(|unreached| now - unreached.since).max().unwrap_or_default())
     }

@@ -10,7 +10,7 @@
 //! | `journal` | syncing the segments whose records are in the journal |
 //! | [`roles`], `replication`, `session` | which node leads each partition, and the requests of followers |
 //! | `retention`, `compaction` | removing old records |
-//! | `reports`, `mending` | the ends of logs without a leader; damaged replicas |
+//! | `reports`, `repair` | the ends of logs without a leader; damaged replicas |
 //! | `health`, `lag`, `stalls` | faults, free disk space, the lag of followers and stalls, for operators |
 //! | `capacity` | the limit on the number of partitions |
 
@@ -21,10 +21,10 @@ mod compaction;
 mod health;
 mod journal;
 mod lag;
-mod mending;
 mod reconcile;
 pub(crate) mod registry;
 mod removal;
+mod repair;
 mod replication;
 mod reports;
 mod retention;

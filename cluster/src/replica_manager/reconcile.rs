@@ -193,7 +193,7 @@ impl PartitionRegistry {
                 Slot::Failed(error)
             }
             Ok(Ok((log, report))) => {
-                metrics::counter!("tidegate_recovery_cut_bytes_total").increment(report.cut_bytes);
+                metrics::counter!("tidegate_recovery_truncated_bytes_total").increment(report.cut_bytes);
                 metrics::counter!("tidegate_recovery_lost_records_total").increment(report.lost_records);
                 if let Some(lost) = self.unreported_losses().as_mut().filter(|_| report.lost_records > 0) {
                     lost.push((topic.id, index));
@@ -257,7 +257,7 @@ impl PartitionRegistry {
     /// repaired the files.
     pub(super) async fn retry_failed(self: Arc<Self>) {
         loop {
-            tokio::time::sleep(self.config.mending_backoff).await;
+            tokio::time::sleep(self.config.repair_backoff).await;
             self.reopen_failed().await;
         }
     }

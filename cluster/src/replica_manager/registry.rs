@@ -23,10 +23,10 @@ use tokio_util::task::TaskTracker;
 
 use super::removal::Deletions;
 use super::session::FetchSessions;
-use crate::config::BrokerConfig;
 use crate::faults::Faults;
-use crate::idempotence::MemoryBudget;
+use crate::idempotence::MemoryLimit;
 use crate::limits::{Limit, LimitKind, NodeLimits};
+use crate::node::config::BrokerConfig;
 use crate::partition::replication::link::Links;
 use crate::partition::{Counts, Partition, PartitionContext, Proposals, SyncPacing};
 use crate::peer::Transport;
@@ -170,14 +170,14 @@ impl PartitionRegistry {
             disk: Arc::new(disk),
             clock: Arc::clone(&clock),
             producer_expiration: config.producer_expiration,
-            mending_backoff: config.mending_backoff,
-            memory: MemoryBudget::new(config.idempotency_memory, IDLE_PRODUCER_CHECK),
+            repair_backoff: config.repair_backoff,
+            memory: MemoryLimit::new(config.idempotency_memory, IDLE_PRODUCER_CHECK),
             metadata: metadata.clone(),
             counts,
             appends,
             links: Links::new(transport, node, metadata.clone()),
             proposals: Arc::default(),
-            urgent_trims: limits.of(LimitKind::Trims).share(),
+            urgent_trims: limits.of(LimitKind::Trims).sub_limit(),
             limits,
             role_changes: watch::Sender::new(0),
         };

@@ -22,16 +22,16 @@ const PAUSE_FACTOR: u32 = 4;
 pub(crate) struct Deletions {
     topics: watch::Sender<HashSet<TopicId>>,
     /// One topic is removed at a time, so that syncs pass in the pauses of a removal.
-    turn: Arc<Mutex<()>>,
+    mutex: Arc<Mutex<()>>,
 }
 
 impl Deletions {
     pub(super) fn begin(&self, topic: TopicId, logs: Vec<RetiredLog>) {
         let topics = self.topics.clone();
-        let turn = Arc::clone(&self.turn);
+        let mutex = Arc::clone(&self.mutex);
         topics.send_if_modified(|topics| topics.insert(topic));
         spawn(async move {
-            let _turn = turn.lock().await;
+            let _guard = mutex.lock().await;
             remove_now(logs).await;
             topics.send_if_modified(|topics| topics.remove(&topic));
         });
@@ -53,10 +53,10 @@ pub(super) async fn remove_now(logs: impl IntoIterator<Item = RetiredLog, IntoIt
     }
 }
 
-/// For moved replicas. `turn` lets a node remove one log at a time.
-pub(super) async fn remove_slowly(logs: Vec<RetiredLog>, turn: Arc<Mutex<()>>) {
+/// For moved replicas. `mutex` lets a node remove one log at a time.
+pub(super) async fn remove_slowly(logs: Vec<RetiredLog>, mutex: Arc<Mutex<()>>) {
     sleep(READERS_TIME).await;
-    let _turn = turn.lock().await;
+    let _guard = mutex.lock().await;
     for log in logs {
         let begun = Instant::now();
         remove_now([log]).await;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures_util::FutureExt as _;
 
 use super::registry::PartitionRegistry;
-use super::session::{Called, Ready};
+use super::session::{Ready, TargetPartition};
 use crate::partition::Partition;
 use crate::peer::body::{BodyPart, PeerBody};
 use crate::peer::message::{self, PeerError, PeerRequest, PeerResponse, parse};
@@ -42,7 +42,7 @@ impl PartitionRegistry {
             return Err(PeerError::OldSession);
         }
         let session = self.sessions.get(follower, session).ok_or(PeerError::OldSession)?;
-        calls.into_iter().for_each(|(call, request)| session.add(call, request, self.called(&request)));
+        calls.into_iter().for_each(|(call, request)| session.add(call, request, self.target_partition(&request)));
         session.wait(credit).await;
 
         let mut results = Vec::new();
@@ -74,18 +74,18 @@ impl PartitionRegistry {
         Ok((results, batches))
     }
 
-    fn called(self: &Arc<Self>, request: &ReplicaRequest) -> Called {
+    fn target_partition(self: &Arc<Self>, request: &ReplicaRequest) -> TargetPartition {
         if let Some(partition) = self.find(request) {
-            return Called::Open(partition);
+            return TargetPartition::Open(partition);
         }
         if self.topics.load().get(&request.topic).is_some_and(|open| !self.lacks(open, request.partition)) {
-            return Called::Missing;
+            return TargetPartition::Missing;
         }
 
         let known = self.metadata.borrow().version;
         let registry = Arc::clone(self);
         let id = (request.topic, request.partition);
-        Called::Opening(Box::pin(async move { registry.wait_for_replica(id, known).await }))
+        TargetPartition::Opening(Box::pin(async move { registry.wait_for_replica(id, known).await }))
     }
 
     fn find(&self, request: &ReplicaRequest) -> Option<Arc<Partition>> {
@@ -97,8 +97,8 @@ impl PartitionRegistry {
 async fn read(partition: Option<Arc<Partition>>, ready: Ready) -> Ready {
     let epoch = ready.request.leader_epoch;
     let result = match (ready.response, ready.request.call, partition) {
-        (None, ReplicaCall::Fetch { ends, trouble, .. }, Some(partition)) => {
-            partition.read_for_follower(epoch, ends.log_end, trouble).await
+        (None, ReplicaCall::Fetch { ends, problem, .. }, Some(partition)) => {
+            partition.read_for_follower(epoch, ends.log_end, problem).await
         }
         (None, ReplicaCall::Producers, Some(partition)) => partition.producers_for_follower(epoch).await,
         _ => return ready,

@@ -2,7 +2,7 @@
 
 use futures_util::{StreamExt as _, stream};
 use tidegate_model::metadata::command::LogReport;
-use tidegate_model::metadata::evidence::LogTip;
+use tidegate_model::metadata::election::LogEnd;
 use tidegate_model::metadata::image::MetadataImage;
 
 use super::registry::PartitionRegistry;
@@ -17,7 +17,8 @@ impl PartitionRegistry {
     /// As [`PartitionRegistry::missing_reports`], after a look at the last batch of each log. The list of epochs has no
     /// checksum.
     pub(crate) async fn verified_reports(&self, image: &MetadataImage) -> Vec<LogReport> {
-        let with_records = self.missing_reports(image).into_iter().filter(|it| it.tip.is_some_and(|tip| tip.end > 0));
+        let with_records =
+            self.missing_reports(image).into_iter().filter(|it| it.log_end.is_some_and(|log_end| log_end.end > 0));
         let logs = Vec::from_iter(with_records.filter_map(|it| self.replica(it.partition.0, it.partition.1)));
         stream::iter(logs)
             .for_each_concurrent(VERIFIED_AT_ONCE, |partition| async move {
@@ -37,22 +38,22 @@ impl PartitionRegistry {
 
         let reports = leaderless.filter_map(|(topic, index, state)| {
             let leader_epoch = state.leader_epoch;
-            let tip = match topics.get(&topic.id)?.slots.get(&index)?.partition() {
+            let log_end = match topics.get(&topic.id)?.slots.get(&index)?.partition() {
                 Some(partition) => {
                     let offsets = Some(partition.offsets())
                         .filter(|now| now.role == RoleChange::Following { leader: None, epoch: leader_epoch })?;
-                    Some(LogTip::below(offsets.log_end, &partition.reader().epochs()))
+                    Some(LogEnd::below(offsets.log_end, &partition.reader().epochs()))
                 }
                 None => None,
             };
             // No log has records of an epoch that has not begun, unless its files are wrong.
-            let tip = tip.filter(|tip| tip.epoch <= Some(leader_epoch));
-            let tip = tip
+            let log_end = log_end.filter(|log_end| log_end.epoch <= Some(leader_epoch));
+            let log_end = log_end
                 .filter(|_| state.eligible.len() <= 1 || !self.faults.has(FaultKind::ReplicaDamaged, topic.id, index));
-            (state.evidence.reports.get(&me) != Some(&tip)).then_some(LogReport {
+            (state.election.reports.get(&me) != Some(&log_end)).then_some(LogReport {
                 partition: (topic.id, index),
                 leader_epoch,
-                tip,
+                log_end,
             })
         });
         reports.take(REPORTS_MAX).collect()

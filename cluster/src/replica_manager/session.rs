@@ -22,7 +22,7 @@ use crate::peer::replication::{
 const BACKGROUND_READS_MAX: usize = 4;
 
 /// The partition of a call.
-pub(super) enum Called {
+pub(super) enum TargetPartition {
     Open(Arc<Partition>),
     /// The node is opening new logs. The follower is told to call again when that is done; the repeated calls for
     /// thousands of partitions would delay it.
@@ -47,14 +47,14 @@ struct Calls {
     open: HashMap<PartitionId, OpenCall>,
     /// The calls that have their response. They need no credit.
     answered: VecDeque<Ready>,
-    unread: ByTraffic<Unread>,
+    unread: ByTraffic<PendingReads>,
     /// The number of exchanges so far.
     exchanges: u64,
 }
 
 /// The calls of one [`Traffic`] for which the log has to be read.
 #[derive(Debug, Default)]
-struct Unread {
+struct PendingReads {
     calls: VecDeque<Ready>,
     /// The number of reads that run in the background.
     running: usize,
@@ -64,7 +64,7 @@ struct Unread {
     credit: u64,
 }
 
-impl Unread {
+impl PendingReads {
     fn can_send(&self) -> bool {
         let can_read = !self.calls.is_empty() && self.running < BACKGROUND_READS_MAX;
         (can_read || !self.finished.is_empty()) && self.sent_bytes < self.credit
@@ -116,7 +116,7 @@ impl FetchSessions {
 
 impl FetchSession {
     /// Takes a call.
-    pub(super) fn add(self: &Arc<Self>, call: u64, request: ReplicaRequest, partition: Called) {
+    pub(super) fn add(self: &Arc<Self>, call: u64, request: ReplicaRequest, partition: TargetPartition) {
         let session = Arc::downgrade(self);
         let follower = OnlineNode { node: self.follower, online_since: self.id.online_since };
         let mut calls = self.calls.lock();
@@ -128,7 +128,7 @@ impl FetchSession {
         let task = spawn(async move {
             let mut traffic = Traffic::CatchUp;
             let response = match partition {
-                Called::Open(partition) => {
+                TargetPartition::Open(partition) => {
                     let response = partition.wait_for_follower(follower, request.leader_epoch, request.call).await;
                     if let ReplicaCall::Fetch { ends, .. } = request.call
                         && ends.log_end >= partition.offsets().high_watermark
@@ -137,11 +137,11 @@ impl FetchSession {
                     }
                     response
                 }
-                Called::Opening(opened) => {
+                TargetPartition::Opening(opened) => {
                     opened.await;
                     Some(ReplicaResponse::NotLeading)
                 }
-                Called::Missing => Some(ReplicaResponse::NotLeading),
+                TargetPartition::Missing => Some(ReplicaResponse::NotLeading),
             };
             if let Some(session) = session.upgrade() {
                 let mut calls = session.calls.lock();
@@ -173,7 +173,7 @@ impl FetchSession {
         let mut changes = self.changes.subscribe();
         let is_over = |(): &()| {
             let calls = self.calls.lock();
-            calls.exchanges != number || !calls.answered.is_empty() || calls.unread.iter().any(Unread::can_send)
+            calls.exchanges != number || !calls.answered.is_empty() || calls.unread.iter().any(PendingReads::can_send)
         };
         let _ = timeout(EXCHANGE_WAIT_MAX, changes.wait_for(is_over)).await;
     }

@@ -29,11 +29,11 @@ pub(crate) enum ReadOwner {
 
 impl ReadOwner {
     /// A caller's key is an address, so it is neither 0 nor 1.
-    fn share(self) -> Limit {
+    fn sub_limit(self) -> Limit {
         match self {
-            Self::Node => THREADS.share_of_class(0),
-            Self::Search(partition) => THREADS.share_of_class(1).share_of_class(partition),
-            Self::Caller(key) => THREADS.share_of_class(key),
+            Self::Node => THREADS.class_limit(0),
+            Self::Search(partition) => THREADS.class_limit(1).class_limit(partition),
+            Self::Caller(key) => THREADS.class_limit(key),
         }
     }
 
@@ -45,7 +45,7 @@ impl ReadOwner {
 
     async fn wait_and_read<T: Send + 'static>(self, read: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
         let mut permits = Permits::default();
-        permits.wait(&self.share(), 1, Instant::now() + THREAD_WAIT).await?;
+        permits.wait(&self.sub_limit(), 1, Instant::now() + THREAD_WAIT).await?;
         run_read(read).await.map_err(|error| cancelled(&error))
     }
 }

@@ -1,5 +1,6 @@
 //! Stored batches that are read from a log: into memory, or as ranges of its files.
 
+pub mod append;
 mod disk_reads;
 mod file_ranges;
 pub(crate) mod read;

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::forward::{Leaders, Log, Logs};
 use crate::limits::Limit;
-use crate::standing::Standing;
+use crate::membership::node_lease::NodeLease;
 
 /// The parts of the node that reads use.
 #[derive(Debug)]
@@ -19,7 +19,7 @@ pub(crate) struct FetchContext {
     pub(crate) logs: Logs,
     /// The whole limit for responses, in which the node's own reads count.
     pub(crate) memory: Limit,
-    pub(crate) standing: Arc<Standing>,
+    pub(crate) node_lease: Arc<NodeLease>,
     /// Cancelled when the node begins to stop.
     pub(crate) draining: CancellationToken,
     pub(crate) clock: Arc<dyn Clock>,

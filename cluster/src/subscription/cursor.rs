@@ -77,7 +77,7 @@ impl Cursor {
     }
 
     /// Passes the rest of the log without a read, if that has only markers and aborted records.
-    pub(super) fn pass<T: Batches>(&self, bound: ReadBound) -> Option<Fetched<T>> {
+    pub(super) fn skip<T: Batches>(&self, bound: ReadBound) -> Option<Fetched<T>> {
         let offsets = self.partition.offsets();
         let passed = Fetched { next_offset: bound.end(offsets), ..self.without_batches(bound, offsets) };
         (bound.batches_end(offsets)..passed.next_offset).contains(&self.next).then_some(passed)

@@ -146,7 +146,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use proptest::prelude::*;
-    use tidegate_types::batch::Excerpt;
+    use tidegate_types::batch::BatchBase;
     use tidegate_types::record::Headers;
     use tidegate_types::{Encoding, Record, Timestamp};
 
@@ -163,7 +163,7 @@ mod tests {
         ) {
             let timestamp = Timestamp::from_millis(0);
             let offset = |n: usize| Offset::new(n as u64).unwrap();
-            let excerpt = Excerpt { base_offset: Offset::ZERO, base_timestamp: timestamp };
+            let excerpt = BatchBase { base_offset: Offset::ZERO, base_timestamp: timestamp };
             let mut encoded = vec![];
             let mut batch = vec![];
             for (n, (key, is_set)) in log.iter().enumerate() {

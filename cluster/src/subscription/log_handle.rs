@@ -32,7 +32,7 @@ pub struct LogVersion {
     repairs: u32,
     /// What was read before tombstones were removed may have the values that they delete, so later readers do not share
     /// it.
-    tombstone_floor: Offset,
+    tombstone_horizon: Offset,
     /// The number of holes.
     holes: usize,
     /// Readers of committed records share nothing with other readers.
@@ -68,7 +68,7 @@ impl LogHandle {
             partition: index,
             epoch,
             repairs,
-            tombstone_floor: history.tombstone_floor(index),
+            tombstone_horizon: history.tombstone_horizon(index),
             holes,
             bound: ReadBound::LastStable,
         };
@@ -113,8 +113,8 @@ impl LogHandle {
     pub fn position(&self, next_offset: Offset) -> LogPosition {
         // A routed log takes a new epoch only if it has kept all records.
         let epoch = if let Log::Routed(_) = self.partition { self.partition.epoch() } else { self.version.epoch };
-        let LogVersion { topic, partition, tombstone_floor, .. } = self.version;
-        LogPosition { topic, partition, next_offset, epoch, tombstone_floor }
+        let LogVersion { topic, partition, tombstone_horizon, .. } = self.version;
+        LogPosition { topic, partition, next_offset, epoch, tombstone_horizon }
     }
 
     /// The offset after the last tombstone that was removed up to now. A reader compares it with its position after
@@ -122,7 +122,7 @@ impl LogHandle {
     ///
     /// # Errors
     /// [`Error::TopicRestoring`] during a restore, and after one that has left holes which this handle does not know.
-    pub fn tombstone_floor(&self) -> Result<Offset, Error> {
+    pub fn tombstone_horizon(&self) -> Result<Offset, Error> {
         let image = &self.context.metadata.borrow().image;
         let topic = image.topic(self.id().topic.as_str()).filter(|topic| topic.id == self.version.topic);
         let history = topic.map_or(&self.history, |topic| &topic.history);
@@ -130,11 +130,11 @@ impl LogHandle {
         if history.is_restoring || history.holes(self.version.partition, Offset::ZERO).len() != self.version.holes {
             return Err(Error::TopicRestoring(self.id().topic.clone()));
         }
-        Ok(history.tombstone_floor(self.version.partition))
+        Ok(history.tombstone_horizon(self.version.partition))
     }
 
-    /// Whether [`LogHandle::tombstone_floor`] can rise.
-    pub fn has_tombstone_floor(&self) -> bool {
+    /// Whether [`LogHandle::tombstone_horizon`] can rise.
+    pub fn has_tombstone_horizon(&self) -> bool {
         let image = &self.context.metadata.borrow().image;
         image.topic(self.id().topic.as_str()).is_some_and(|topic| topic.config.cleanup_policy.compact)
     }

@@ -8,8 +8,10 @@
 //! and with 1,000.
 
 mod changes;
+pub(crate) mod chunks;
 mod context;
 mod cursor;
+pub mod fetch_wait;
 mod fetched;
 mod index_set;
 mod key_index;
@@ -27,6 +29,7 @@ use tokio::time::{Instant, sleep_until};
 use self::changes::{Change, PartitionChanges};
 pub(crate) use self::context::FetchContext;
 use self::cursor::Cursor;
+use self::fetch_wait::FetchWait;
 pub use self::fetched::{FetchError, FetchLimits, Fetched, ReadBound};
 use self::index_set::IndexSet;
 pub(crate) use self::key_index::KeyIndexes;
@@ -34,7 +37,6 @@ pub use self::key_index::LatestOffsets;
 pub use self::log_handle::{LogChanges, LogHandle, LogVersion};
 pub use self::position::{OffsetAnswer, OffsetQuery, OffsetReset, StartPosition};
 pub(crate) use self::position::{answer, resolve};
-use crate::fetch_wait::FetchWait;
 use crate::forward::Log;
 use crate::limits::Limit;
 use crate::stored::{Batches, FileRanges};
@@ -218,8 +220,8 @@ impl Subscription {
                 biased;
                 () = self.context.draining.cancelled() => {}
                 change = self.changes.next() => self.note(change)?,
-                () = self.context.standing.until_lost_is(true) => {
-                    return Err(FetchError { partition: None, error: Error::Unconfirmed });
+                () = self.context.node_lease.until_expired_is(true) => {
+                    return Err(FetchError { partition: None, error: Error::NodeLeaseExpired });
                 }
                 () = sleep_until(deadline) => {}
             }
@@ -314,7 +316,7 @@ impl Subscription {
         self.turn = turn;
         while let Some(index) = self.passable.first() {
             self.passable.remove(index);
-            found.extend(self.cursors[index].pass(self.bound).map(|passed| (index, passed)));
+            found.extend(self.cursors[index].skip(self.bound).map(|passed| (index, passed)));
         }
 
         let moved = found.into_iter().map(|(index, fetched)| {

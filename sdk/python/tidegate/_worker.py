@@ -95,16 +95,16 @@ class Worker:
     async def _handle(self, job: Job, lease_seconds: float) -> None:
         keeping = asyncio.create_task(self._keep_lease(job, lease_seconds))
         try:
-            verdict = await self._judge(job)
+            acks = await self._run_handler(job)
             keeping.cancel()
-            await self._settle(self._api, job, verdict)
+            await self._settle(self._api, job, acks)
         except (TidegateError, Exit) as error:
             self._failure = self._failure or error
         finally:
             keeping.cancel()
             self._idle_since = time.monotonic()
 
-    async def _judge(self, job: Job) -> SettleRecords:
+    async def _run_handler(self, job: Job) -> SettleRecords:
         raised_before = self._producer.last_raised
         try:
             await self._handler(job)
@@ -132,10 +132,10 @@ class Worker:
         except TidegateError as error:
             log.warning("the lease of job %s is not extended: %s", job.id, error)
 
-    async def _settle(self, api: AsyncApi, job: Job, verdict: SettleRecords) -> str | None:
+    async def _settle(self, api: AsyncApi, job: Job, acks: SettleRecords) -> str | None:
         """Returns the outcome; `None` after an outage, which must not keep the worker from ending."""
         try:
-            return (await api.settle_records(self._queue, verdict))["results"][0]["outcome"]
+            return (await api.settle_records(self._queue, acks))["results"][0]["outcome"]
         except TidegateError as error:
             if not error.retryable:
                 raise

@@ -55,7 +55,7 @@ OPERATIONS = {
     "deletePush": Operation('DELETE', '/v1/queues/{queue}/push', 'always', False, None),
     "rotatePushSecret": Operation('POST', '/v1/queues/{queue}/push/secret', 'never', True, None),
     "testPush": Operation('POST', '/v1/queues/{queue}/push/test', 'never', True, None),
-    "settleRecord": Operation('POST', '/v1/queues/{queue}/receipts/{receipt}/{verdict}', 'always', False, None),
+    "settleRecord": Operation('POST', '/v1/queues/{queue}/receipts/{receipt}/{ack_type}', 'always', False, None),
     "receiveRecords": Operation('POST', '/v1/queues/{queue}/receive', 'key', True, 'application/json'),
     "peekQueue": Operation('GET', '/v1/queues/{queue}/records', 'always', True, None),
     "redriveDeadLetters": Operation('POST', '/v1/queues/{queue}/redrive', 'always', True, 'application/json'),
@@ -217,9 +217,9 @@ class Api:
         result: types.MemberState = self._send(Call(OPERATIONS["joinGroup"], path={"group": group, "member": member}, body=body))
         return result
 
-    def leave_group(self, group: str, member: str, *, cursor: str | None = None, hold: bool | None = None) -> None:
+    def leave_group(self, group: str, member: str, *, cursor: str | None = None, keep_partitions: bool | None = None) -> None:
         """Leave a group."""
-        result: None = self._send(Call(OPERATIONS["leaveGroup"], path={"group": group, "member": member}, query={"cursor": cursor, "hold": hold}))
+        result: None = self._send(Call(OPERATIONS["leaveGroup"], path={"group": group, "member": member}, query={"cursor": cursor, "keep_partitions": keep_partitions}))
         return result
 
     def heartbeat(self, group: str, member: str, body: types.Heartbeat) -> types.MemberState:
@@ -377,9 +377,9 @@ class Api:
         result: types.PushResult = self._send(Call(OPERATIONS["testPush"], path={"queue": queue}))
         return result
 
-    def settle_record(self, queue: str, receipt: str, verdict: str, *, delay_ms: int | None = None, error: str | None = None, lease_ms: int | None = None) -> None:
+    def settle_record(self, queue: str, receipt: str, ack_type: str, *, delay_ms: int | None = None, error: str | None = None, lease_ms: int | None = None) -> None:
         """Settle one record."""
-        result: None = self._send(Call(OPERATIONS["settleRecord"], path={"queue": queue, "receipt": receipt, "verdict": verdict}, query={"delay_ms": delay_ms, "error": error, "lease_ms": lease_ms}))
+        result: None = self._send(Call(OPERATIONS["settleRecord"], path={"queue": queue, "receipt": receipt, "ack_type": ack_type}, query={"delay_ms": delay_ms, "error": error, "lease_ms": lease_ms}))
         return result
 
     def receive_records(self, queue: str, body: types.ReceiveRecords, *, idempotency_key: str | None = None) -> types.ReceivedRecords:
@@ -452,9 +452,9 @@ class Api:
         result: types.AclChanges = self._send(Call(OPERATIONS["alterAcls"], body=body))
         return result
 
-    def check_acl(self, body: types.AclQuestion) -> types.AclAnswer:
+    def check_acl(self, body: types.AclCheck) -> types.AclDecision:
         """Check a right."""
-        result: types.AclAnswer = self._send(Call(OPERATIONS["checkAcl"], body=body))
+        result: types.AclDecision = self._send(Call(OPERATIONS["checkAcl"], body=body))
         return result
 
     def export_accounts(self) -> types.AccountExport:
@@ -829,9 +829,9 @@ class AsyncApi:
         result: types.MemberState = await self._send(Call(OPERATIONS["joinGroup"], path={"group": group, "member": member}, body=body))
         return result
 
-    async def leave_group(self, group: str, member: str, *, cursor: str | None = None, hold: bool | None = None) -> None:
+    async def leave_group(self, group: str, member: str, *, cursor: str | None = None, keep_partitions: bool | None = None) -> None:
         """Leave a group."""
-        result: None = await self._send(Call(OPERATIONS["leaveGroup"], path={"group": group, "member": member}, query={"cursor": cursor, "hold": hold}))
+        result: None = await self._send(Call(OPERATIONS["leaveGroup"], path={"group": group, "member": member}, query={"cursor": cursor, "keep_partitions": keep_partitions}))
         return result
 
     async def heartbeat(self, group: str, member: str, body: types.Heartbeat) -> types.MemberState:
@@ -989,9 +989,9 @@ class AsyncApi:
         result: types.PushResult = await self._send(Call(OPERATIONS["testPush"], path={"queue": queue}))
         return result
 
-    async def settle_record(self, queue: str, receipt: str, verdict: str, *, delay_ms: int | None = None, error: str | None = None, lease_ms: int | None = None) -> None:
+    async def settle_record(self, queue: str, receipt: str, ack_type: str, *, delay_ms: int | None = None, error: str | None = None, lease_ms: int | None = None) -> None:
         """Settle one record."""
-        result: None = await self._send(Call(OPERATIONS["settleRecord"], path={"queue": queue, "receipt": receipt, "verdict": verdict}, query={"delay_ms": delay_ms, "error": error, "lease_ms": lease_ms}))
+        result: None = await self._send(Call(OPERATIONS["settleRecord"], path={"queue": queue, "receipt": receipt, "ack_type": ack_type}, query={"delay_ms": delay_ms, "error": error, "lease_ms": lease_ms}))
         return result
 
     async def receive_records(self, queue: str, body: types.ReceiveRecords, *, idempotency_key: str | None = None) -> types.ReceivedRecords:
@@ -1064,9 +1064,9 @@ class AsyncApi:
         result: types.AclChanges = await self._send(Call(OPERATIONS["alterAcls"], body=body))
         return result
 
-    async def check_acl(self, body: types.AclQuestion) -> types.AclAnswer:
+    async def check_acl(self, body: types.AclCheck) -> types.AclDecision:
         """Check a right."""
-        result: types.AclAnswer = await self._send(Call(OPERATIONS["checkAcl"], body=body))
+        result: types.AclDecision = await self._send(Call(OPERATIONS["checkAcl"], body=body))
         return result
 
     async def export_accounts(self) -> types.AccountExport:

@@ -37,7 +37,7 @@ class Acl(TypedDict):
     resource_type: str
 
 
-class AclAnswer(TypedDict):
+class AclDecision(TypedDict):
     'Whether an operation is allowed, and why.'
 
     acls: list["AclDetail"]
@@ -72,7 +72,7 @@ class AclPage(TypedDict):
     next_page_token: NotRequired[str]
 
 
-class AclQuestion(TypedDict):
+class AclCheck(TypedDict):
     'A question about a right.'
 
     groups: NotRequired[list[str]]
@@ -499,7 +499,7 @@ class GroupMemberItem(TypedDict):
     assignment: list["PartitionName"]
     assignor: str
     client_id: str
-    held: bool
+    away: bool
     instance_id: NotRequired[str]
     kafka_protocol: NotRequired[str]
     member_epoch: int
@@ -668,7 +668,7 @@ class LeaveGroup(TypedDict):
     'The end of a membership.'
 
     cursor: NotRequired[str]
-    hold: NotRequired[bool]
+    keep_partitions: NotRequired[bool]
 
 
 class LimitsResponse(TypedDict):
@@ -1249,7 +1249,7 @@ class QueueStatus(TypedDict):
     'How far a queue is. It is absent after a change, and in a list if the coordinator has not answered.'
 
     dead: int
-    dying: int
+    dead_lettering: int
     leased: int
     longest_keys: NotRequired[list["QueueKey"]]
     oldest_ready_seconds: NotRequired[float]
@@ -1257,10 +1257,10 @@ class QueueStatus(TypedDict):
     ready: int
     share_consumers: int
     stalls: list["QueueStall"]
-    timed: int
+    delayed: int
     totals: "QueueTotals"
     unread: int
-    waiting: int
+    blocked: int
     waiting_workers: int
 
 
@@ -1409,7 +1409,7 @@ class ReceivedRecords(TypedDict):
 
     lease_ms: int
     records: list["QueuedRecord"]
-    results: list["VerdictResult"]
+    results: list["AckResult"]
 
 
 class RecordHeader(TypedDict):
@@ -1441,7 +1441,7 @@ class RemovedRecords(TypedDict):
 
     holes: list["HistoryHole"]
     partition: int
-    tombstone_floor: int
+    tombstone_horizon: int
 
 
 class ReplaceNode(TypedDict):
@@ -1557,7 +1557,7 @@ class SettleRecords(TypedDict):
 class SettledRecords(TypedDict):
     'The results of verdicts.'
 
-    results: list["VerdictResult"]
+    results: list["AckResult"]
 
 
 class SignInMethods(TypedDict):
@@ -1856,7 +1856,7 @@ class UsageItem(TypedDict):
     'What one user holds of one pool.'
 
     limit: int
-    pool: str
+    resource: str
     principal: str
     used: int
 
@@ -1884,7 +1884,7 @@ class UserPage(TypedDict):
     next_page_token: NotRequired[str]
 
 
-class VerdictResult(TypedDict):
+class AckResult(TypedDict):
     'What a verdict has done.'
 
     outcome: str

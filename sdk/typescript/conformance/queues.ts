@@ -39,9 +39,9 @@ export const queues: Cases = {
 
     await returned.happened;
     await worker.close();
-    const { records } = await http('GET', `queues/${topic}/records?state=timed`);
+    const { records } = await http('GET', `queues/${topic}/records?state=delayed`);
     const { status } = await http('GET', `queues/${topic}`);
-    equal([records.map((it: Record<string, unknown>) => it.error), status.dead + status.dying], [['later'], 1]);
+    equal([records.map((it: Record<string, unknown>) => it.error), status.dead + status.dead_lettering], [['later'], 1]);
     await fails(client.work('missing', () => {}).done, 'queue-not-found');
   },
 

@@ -1,6 +1,6 @@
 // The calls of the API. Generated from openapi.json by sdk/generate.py. Do not edit it: run `make openapi`.
 
-import type { CallOptions, Operation } from './transport.js';
+import type { CallOptions, Operation } from './operation.js';
 import type * as types from './types.js';
 
 /** One function for each operation. It returns the body of the answer, or throws. */
@@ -38,7 +38,7 @@ export interface Api {
   /** Join a group. */
   joinGroup(request: { path: { 'group': string; 'member': string }; body: types.JoinGroup | string } & CallOptions): Promise<types.MemberState>;
   /** Leave a group. */
-  leaveGroup(request: { path: { 'group': string; 'member': string }; query?: { 'cursor'?: string; 'hold'?: boolean } } & CallOptions): Promise<undefined>;
+  leaveGroup(request: { path: { 'group': string; 'member': string }; query?: { 'cursor'?: string; 'keep_partitions'?: boolean } } & CallOptions): Promise<undefined>;
   /** Send a heartbeat. */
   heartbeat(request: { path: { 'group': string; 'member': string }; body: types.Heartbeat | string } & CallOptions): Promise<types.MemberState>;
   /** Leave a group with POST. */
@@ -102,7 +102,7 @@ export interface Api {
   /** Test the endpoint. */
   testPush(request: { path: { 'queue': string } } & CallOptions): Promise<types.PushResult>;
   /** Settle one record. */
-  settleRecord(request: { path: { 'queue': string; 'receipt': string; 'verdict': string }; query?: { 'delay_ms'?: number; 'error'?: string; 'lease_ms'?: number } } & CallOptions): Promise<undefined>;
+  settleRecord(request: { path: { 'queue': string; 'receipt': string; 'ack_type': string }; query?: { 'delay_ms'?: number; 'error'?: string; 'lease_ms'?: number } } & CallOptions): Promise<undefined>;
   /** Receive records. */
   receiveRecords(request: { path: { 'queue': string }; headers?: { 'Idempotency-Key'?: string }; body: types.ReceiveRecords | string } & CallOptions): Promise<types.ReceivedRecords>;
   /** Look at records. */
@@ -132,7 +132,7 @@ export interface Api {
   /** Add and remove ACLs. */
   alterAcls(request: { body: types.AlterAcls | string } & CallOptions): Promise<types.AclChanges>;
   /** Check a right. */
-  checkAcl(request: { body: types.AclQuestion | string } & CallOptions): Promise<types.AclAnswer>;
+  checkAcl(request: { body: types.AclCheck | string } & CallOptions): Promise<types.AclDecision>;
   /** Export the accounts. */
   exportAccounts(request?: CallOptions): Promise<types.AccountExport>;
   /** List failed logins. */
@@ -298,7 +298,7 @@ export const OPERATIONS: Record<keyof Api, Operation> = {
   deletePush: ["DELETE", "/v1/queues/{queue}/push", "always", false],
   rotatePushSecret: ["POST", "/v1/queues/{queue}/push/secret", "never", true],
   testPush: ["POST", "/v1/queues/{queue}/push/test", "never", true],
-  settleRecord: ["POST", "/v1/queues/{queue}/receipts/{receipt}/{verdict}", "always", false],
+  settleRecord: ["POST", "/v1/queues/{queue}/receipts/{receipt}/{ack_type}", "always", false],
   receiveRecords: ["POST", "/v1/queues/{queue}/receive", "key", true],
   peekQueue: ["GET", "/v1/queues/{queue}/records", "always", true],
   redriveDeadLetters: ["POST", "/v1/queues/{queue}/redrive", "always", true],

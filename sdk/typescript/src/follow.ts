@@ -2,10 +2,11 @@
 
 import { hasCode, isRetryable, ProblemError, TidegateError } from './errors.js';
 import type { NodeFrame } from './live/frames.js';
+import type { Operation } from './operation.js';
 import type { Settings } from './options.js';
 import { decode, fetchOne, type MissingRecords, parsing, type TopicRecord, warnOfGap } from './records.js';
 import { abortable, backoffMs, report, retry, sleep } from './retry.js';
-import { type Operation, send, unreachable } from './transport.js';
+import { send, unreachable } from './transport.js';
 
 const STREAM: Operation = ['GET', '/v1/topics/{topic}/stream', 'always'];
 

@@ -17,6 +17,6 @@ export type { Delivery } from './producer.js';
 export type { Job, MissingRecords, RecordOptions, TopicRecord } from './records.js';
 export type { TokenSource } from './token.js';
 export type { Transaction } from './transaction.js';
-export type { CallOptions } from './transport.js';
+export type { CallOptions } from './operation.js';
 export type * as types from './types.js';
 export { type Handler, Reject, RetryAfter, type Worker } from './worker.js';

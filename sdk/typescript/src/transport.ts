@@ -2,22 +2,10 @@
 
 import { type Api, OPERATIONS } from './api.js';
 import { isRetryable, ProblemError, TidegateError } from './errors.js';
+import type { CallOptions, Operation } from './operation.js';
 import type { Settings } from './options.js';
 import { abortable, pauseMs, randomId, report, sleep } from './retry.js';
 
-/** `key`: repeated with an Idempotency-Key. `always`: repeated as it is. `never`: only if it has had no effect. */
-type Retry = 'key' | 'always' | 'never';
-/** `returnsJson` is `undefined` for a stream, whose response is returned unread. */
-export type Operation = [method: string, path: string, retry: Retry, returnsJson?: boolean, bodyType?: string];
-
-export type CallOptions = {
-  signal?: AbortSignal;
-  headers?: Record<string, string | number | undefined>;
-  /** Reads the JSON of the answer, in place of `JSON.parse`. */
-  parse?: (text: string) => unknown;
-  /** The call goes on to the next server if one has not answered in this time. The default is 35 seconds. */
-  answerMs?: number;
-};
 type Call = CallOptions & { path?: Record<string, string | number>; query?: Record<string, unknown>; body?: unknown };
 
 /** The time that a server has to answer, after the wait that the request asks for. */

@@ -45,7 +45,7 @@ export type Acl = {
 };
 
 /** Whether an operation is allowed, and why. */
-export type AclAnswer = {
+export type AclDecision = {
   /** The ACLs that deny it, else those that allow it. */
   acls: Array<AclDetail>;
   /** Whether it is allowed. */
@@ -91,7 +91,7 @@ export type AclPage = {
 };
 
 /** A question about a right. */
-export type AclQuestion = {
+export type AclCheck = {
   /** The groups that its identity provider states, as `Group:NAME`. Those of a user of the cluster are added. */
   groups?: Array<string>;
   /** Its IP address. Without one, ACLs for one address do not apply. */
@@ -445,7 +445,7 @@ export type FailedLoginsList = {
 export type FaultDetail = {
   /** How to repair the fault. */
   advice: string;
-  /** The kind of fault: `node-unconfirmed`, `metadata-differs`, `no-controller`, `node-silent`, `partition-offline`, `no-leader`, `partition-read-only`, `not-enough-replicas`, `replica-diverged`, `replica-damaged`, `link-cut`, `disk-stalled`, `disk-full`, `replica-stalled`, `limit-exhausted` or `compaction-failed`. Later versions may add kinds. */
+  /** The kind of fault: `node-lease-expired`, `metadata-differs`, `no-controller`, `node-unresponsive`, `partition-offline`, `no-leader`, `partition-read-only`, `not-enough-replicas`, `replica-diverged`, `replica-damaged`, `peer-unreachable`, `disk-stalled`, `disk-full`, `replica-stalled`, `limit-exhausted` or `compaction-failed`. Later versions may add kinds. */
   code: string;
   /** The cause, with the path of the file. */
   detail: string;
@@ -651,7 +651,7 @@ export type GroupMemberItem = {
   /** The name of the client's program. */
   client_id: string;
   /** Whether the member has left, and its partitions are kept for it. */
-  held: boolean;
+  away: boolean;
   /** The name that the client keeps when it starts again. Absent if it has none. */
   instance_id?: string;
   /** The protocol of a Kafka client: `classic` or `consumer`. Absent for a member that uses HTTP. */
@@ -875,7 +875,7 @@ export type LeaveGroup = {
   /** The cursor of the member's last answer, if all records before it are processed: the group then commits their offsets. */
   cursor?: string;
   /** Whether to keep the member's partitions for its session timeout, because it will come back under its name or with its `instance_id`. */
-  hold?: boolean;
+  keep_partitions?: boolean;
 };
 
 /** The limits of a node. Later versions may add limits. */
@@ -1717,7 +1717,7 @@ export type QueueStatus = {
   /** The dead letters that are neither redriven nor discarded. */
   dead: number;
   /** The records whose dead letters are being written. */
-  dying: number;
+  dead_lettering: number;
   /** The records that workers have. */
   leased: number;
   /** In `getQueue`: the keys with the most open records. Empty unless the caller may receive records. */
@@ -1732,12 +1732,12 @@ export type QueueStatus = {
   /** What has stopped. No record is dropped for it. */
   stalls: Array<QueueStall>;
   /** The records that wait for their due time or their backoff. */
-  timed: number;
+  delayed: number;
   totals: QueueTotals;
   /** The offsets that it has not read yet, also those that its filter will leave out. */
   unread: number;
   /** The records behind another one of their key. */
-  waiting: number;
+  blocked: number;
   /** The receives that wait for a record. */
   waiting_workers: number;
 };
@@ -1787,7 +1787,7 @@ export type QueuedRecord = {
   partition: number;
   /** In a delivery: what the worker answers with, through any node. */
   receipt?: string;
-  /** In a look: `ready`, `waiting`, `timed`, `leased`, `dying` or `dead`. */
+  /** In a look: `ready`, `blocked`, `delayed`, `leased`, `dead_lettering` or `dead`. */
   state?: string;
   /** The value, as text. */
   text?: string;
@@ -1942,7 +1942,7 @@ export type ReceivedRecords = {
   /** The records; none if none was ready in time. Those of a key are in their order. */
   records: Array<QueuedRecord>;
   /** One for each receipt of `ack`. */
-  results: Array<VerdictResult>;
+  results: Array<AckResult>;
 };
 
 /** A header of a record. If `value` and `base64` are absent, the header has no value. */
@@ -1982,7 +1982,7 @@ export type RemovedRecords = {
   /** The partition. */
   partition: number;
   /** The offset after the last tombstone that compaction has removed. */
-  tombstone_floor: number;
+  tombstone_horizon: number;
 };
 
 /** The node that replaces a lost one. */
@@ -2141,7 +2141,7 @@ export type SettleRecords = {
 /** The results of verdicts. */
 export type SettledRecords = {
   /** One for each verdict, in the order in which they were taken. */
-  results: Array<VerdictResult>;
+  results: Array<AckResult>;
 };
 
 /** The ways to sign in, besides a token. */
@@ -2532,7 +2532,7 @@ export type UsageItem = {
   /** What it may hold now. The limit falls when others take from the pool, so it can be below `used`. */
   limit: number;
   /** The pool; its name ends with its unit. Of the cluster: `producer_names`, `token_bytes`. Of the coordinator or node on which the user is nearest to its limit: `group_bytes`, `replicas`. Of the node that answers: the limits that the metric `tidegate_limit_used` lists, such as `request_bytes`, `response_bytes` and `push_connections`. Later versions may add pools. */
-  pool: string;
+  resource: string;
   /** The user. `User:ANONYMOUS` has what was stored without an owner. */
   principal: string;
   /** What the user holds. */
@@ -2568,7 +2568,7 @@ export type UserPage = {
 };
 
 /** What a verdict has done. */
-export type VerdictResult = {
+export type AckResult = {
   /** Only `ok` has changed something. `finished`: the record has ended, as after a repeated `ack`. `lease-over`: the record is delivered again. `lease-lost`: another worker has got it, or it becomes a dead letter. `out-of-order`: an earlier record of its key is open. `in-transaction`: an open transaction acknowledges it. `invalid-receipt`. */
   outcome: string;
   /** The receipt. */

@@ -2,7 +2,7 @@
 
 import { TidegateError } from './errors.js';
 import { abortable, randomId, sleep } from './retry.js';
-import type { SettleRecords as Verdicts } from './types.js';
+import type { SettleRecords as RecordAcks } from './types.js';
 
 /**
  * The job is acknowledged when the handler returns, and has failed if it throws. `signal` aborts if the lease ends
@@ -15,7 +15,7 @@ export interface Queue<Job> {
   /** `stopping` aborts when no further job is wanted, and `ending` when the client is closed. */
   receive(most: number, key: string, stopping: AbortSignal, ending: AbortSignal): Promise<{ records: Job[]; lease_ms: number }>;
   /** Returns the outcome of the one verdict, if it is known. */
-  settle(verdicts: Verdicts, signal: AbortSignal, answerMs?: number): Promise<string | undefined>;
+  settle(acks: RecordAcks, signal: AbortSignal, answerMs?: number): Promise<string | undefined>;
   /** It is called before a handler. Its result is awaited after the handler, and fails the job if it throws. */
   watch?(): () => Promise<void>;
 }
@@ -106,19 +106,19 @@ export class Worker<Job extends { receipt: string }> {
     this.keepLease(receipt, leaseMs, hasReturned.signal).catch((error) => hasReturned.signal.aborted || lease.abort(error));
 
     const confirm = this.queue.watch?.();
-    let verdicts: Verdicts = { ack: [receipt] };
+    let acks: RecordAcks = { ack: [receipt] };
     try {
       await this.handler(job, lease.signal);
       await confirm?.();
     } catch (thrown) {
       const error = (thrown instanceof Error ? thrown.message : String(thrown)).slice(0, 128).replace(/[\ud800-\udfff]/gu, '?');
       const delay_ms = thrown instanceof RetryAfter ? Math.max(0, Math.round(thrown.delayMs)) : undefined;
-      verdicts = thrown instanceof Reject ? { reject: [{ receipt, error }] } : { nack: [{ receipt, error, delay_ms }] };
+      acks = thrown instanceof Reject ? { reject: [{ receipt, error }] } : { nack: [{ receipt, error, delay_ms }] };
     }
     hasReturned.abort();
     this.ending.signal.removeEventListener('abort', abandon);
     // A handler that has given up at the signal has not done its work.
-    if (!lease.signal.aborted) await this.settle(verdicts);
+    if (!lease.signal.aborted) await this.settle(acks);
   }
 
   /** Fails when the lease has ended. */
@@ -130,7 +130,7 @@ export class Worker<Job extends { receipt: string }> {
     }
   }
 
-  private settle(verdicts: Verdicts): Promise<string | undefined> {
-    return this.queue.settle(verdicts, this.ending.signal);
+  private settle(acks: RecordAcks): Promise<string | undefined> {
+    return this.queue.settle(acks, this.ending.signal);
   }
 }

@@ -33,7 +33,7 @@ const FIRST_PORT_MAX: u16 = u16::MAX - KAFKA_PORT_OFFSET - PEER_PORT_OFFSET;
 /// The time between two looks at the nodes.
 const INTERVAL: Duration = Duration::from_millis(100);
 /// Looks between two updates of the status view.
-const LOOKS_PER_VIEW: u32 = 5;
+const POLLS_PER_VIEW: u32 = 5;
 /// The time for a node's answer. A paused node must not stop the view.
 const CALL_TIMEOUT: Duration = Duration::from_millis(500);
 /// The time after which a node that has not stopped is killed.
@@ -162,12 +162,12 @@ fn client_of(file: &Path, port: u16, key: Option<&str>) -> Result<(String, Clien
 fn configuration(arguments: &DevArguments, id: u16, root: &Path) -> String {
     let peer = |id: u16| format!("127.0.0.1:{}", arguments.port + id - 1 + PEER_PORT_OFFSET);
     let path = |path: &str| root.join(path).to_string_lossy().into_owned();
-    let founders: Vec<_> = (1..=arguments.nodes).map(|id| format!("{id}@{}", peer(id))).collect();
+    let initial_voters: Vec<_> = (1..=arguments.nodes).map(|id| format!("{id}@{}", peer(id))).collect();
     let port = arguments.port + id - 1;
     let kafka_port = port + KAFKA_PORT_OFFSET;
     let texts = [
         ("listeners", format!("CLIENT://127.0.0.1:{port},PEER://{},KAFKA://127.0.0.1:{kafka_port}", peer(id))),
-        ("controller.quorum.voters", founders.join(",")),
+        ("controller.quorum.voters", initial_voters.join(",")),
         ("cluster.secret.file", path("secret")),
         ("log.dirs", path(&format!("{id}/data"))),
         ("pid.file", path(&format!("{id}/pid"))),
@@ -192,7 +192,7 @@ fn failed(path: &Path) -> impl Fn(std::io::Error) -> Failure {
 /// Prints `ready` when the cluster is, and then shows its status. Returns only after an error.
 async fn watch(nodes: &mut [NodeProcess], output: &Output) -> Result<(), Failure> {
     let mut said = String::new();
-    for look in 1_u32.. {
+    for attempt in 1_u32.. {
         if let Some(node) = nodes.iter_mut().find_map(|node| node.has_ended().then_some(&*node)) {
             let log = fs::read_to_string(node.folder.join("log")).unwrap_or_default();
             let last: Vec<_> = log.lines().rev().take(3).collect();
@@ -203,7 +203,7 @@ async fn watch(nodes: &mut [NodeProcess], output: &Output) -> Result<(), Failure
             )));
         }
         let Some(reason) = why_not_ready(nodes).await else { break };
-        if look % 50 == 0 && reason != said {
+        if attempt % 50 == 0 && reason != said {
             output.note(&reason);
             said = reason;
         }
@@ -227,7 +227,7 @@ async fn watch(nodes: &mut [NodeProcess], output: &Output) -> Result<(), Failure
         if output.is_screen() {
             rows = output.redraw(rows, &view(nodes, output).await)?;
         }
-        tokio::time::sleep(LOOKS_PER_VIEW * INTERVAL).await;
+        tokio::time::sleep(POLLS_PER_VIEW * INTERVAL).await;
     }
 }
 
@@ -275,7 +275,7 @@ async fn view(nodes: &[NodeProcess], output: &Output) -> String {
             Err(reason) => hints += &format!("node {}: {reason}\n", node.id),
         }
     }
-    let status = cluster.map_or_else(|| "no node answers".to_owned(), |cluster| status_text(output.look(), &cluster));
+    let status = cluster.map_or_else(|| "no node answers".to_owned(), |cluster| status_text(output.style(), &cluster));
     format!("\n{status}\n\n{hints}Ctrl-C stops all nodes.")
 }
 

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tidegate_cli::Failure;
 use tidegate_cli::completion::candidates;
 use tidegate_cli::syntax::config_keys::unknown_key;
-use tidegate_transfer::terminal::output::{Look, Output, styled_table};
+use tidegate_transfer::terminal::output::{Output, OutputStyle, styled_table};
 use tidegate_types::{amount, cluster_config, topic_config};
 
 use crate::config::{DEFINITIONS, Definition, ISSUER_DEFINITIONS, Kind};
@@ -182,7 +182,7 @@ pub(super) fn run(arguments: &OptionsArguments, output: &Output) -> Result<(), F
     match &arguments.key {
         Some(key) if entries.is_empty() => Err(unknown_key(key, keys())),
         Some(key) => {
-            let text = |_: Look| entries.iter().map(Entry::text).collect::<Vec<_>>().join("\n\n");
+            let text = |_: OutputStyle| entries.iter().map(Entry::text).collect::<Vec<_>>().join("\n\n");
             match entries.as_slice() {
                 [one] => output.named(key, &one.json(), text),
                 several => output.list(&several.iter().map(Entry::json).collect::<Vec<_>>(), |_| key.clone(), text),
@@ -193,7 +193,7 @@ pub(super) fn run(arguments: &OptionsArguments, output: &Output) -> Result<(), F
             output.list(
                 &values,
                 |value| value["key"].as_str().unwrap_or_default().to_owned(),
-                |look| {
+                |style| {
                     let head = ["KEY", "OF", "DEFAULT", "ACTS", "TAKES", "MEANING"];
                     let row = |entry: &Entry| {
                         let mut row = vec![
@@ -202,14 +202,14 @@ pub(super) fn run(arguments: &OptionsArguments, output: &Output) -> Result<(), F
                             entry.default().into(),
                             entry.acts.word().into(),
                         ];
-                        if look.wide {
+                        if style.wide {
                             row.push(entry.takes.as_str().into());
                         }
                         row.push(entry.description.into());
                         row
                     };
                     let short = ["KEY", "OF", "DEFAULT", "ACTS", "MEANING"];
-                    styled_table(look, if look.wide { &head } else { &short }, entries.iter().map(row))
+                    styled_table(style, if style.wide { &head } else { &short }, entries.iter().map(row))
                 },
             )
         }

@@ -228,7 +228,7 @@ const WITHOUT_MEANING: &[&str] = &[
 ];
 
 /// The meaning of a name.
-pub(super) enum Meaning {
+pub(super) enum ResolvedName {
     /// A key of the node.
     Key(&'static Definition),
     /// A config of the cluster. The node's value is only used for a new cluster.
@@ -240,24 +240,24 @@ pub(super) enum Meaning {
 }
 
 /// Looks up a name.
-pub(super) fn meaning(name: &str) -> Meaning {
+pub(super) fn meaning(name: &str) -> ResolvedName {
     let own = ALIASES.iter().find(|(alias, _)| *alias == name).map_or(name, |(_, own)| own);
     if let Some(definition) = DEFINITIONS.iter().find(|d| d.name == own) {
-        return Meaning::Key(definition);
+        return ResolvedName::Key(definition);
     }
     if cluster_config::definition(name).is_some() {
-        return Meaning::Cluster;
+        return ResolvedName::Cluster;
     }
     if WITHOUT_MEANING.iter().any(|key| *key == name || (key.ends_with('.') && name.starts_with(key))) {
-        return Meaning::Nothing;
+        return ResolvedName::Nothing;
     }
     if let Some(default) = cluster_config::DEFINITIONS.iter().find(|definition| definition.topic_config == Some(name)) {
-        return Meaning::Unknown(format!(
+        return ResolvedName::Unknown(format!(
             "'{name}' is a topic's config; the default for all topics is '{}'",
             default.name
         ));
     }
     let known = DEFINITIONS.iter().map(|d| d.name).chain(cluster_config::DEFINITIONS.iter().map(|d| d.name));
     let hint = nearest(name, known).map(|near| format!("; did you mean '{near}'?"));
-    Meaning::Unknown(format!("there is no key '{name}'{}", hint.unwrap_or_default()))
+    ResolvedName::Unknown(format!("there is no key '{name}'{}", hint.unwrap_or_default()))
 }

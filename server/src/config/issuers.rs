@@ -8,7 +8,7 @@ use tidegate_api::{IssuerConfig, IssuerFile};
 use tidegate_storage::io::read_config_file;
 use tidegate_types::suggest::nearest;
 
-use super::definition::{DAY_MS, Definition, Kind, Meaning, define, int};
+use super::definition::{DAY_MS, Definition, Kind, ResolvedName, define, int};
 use super::setting::Setting;
 use super::values::Values;
 
@@ -37,7 +37,7 @@ pub const ISSUER_DEFINITIONS: &[Definition] = &[
 ];
 
 /// Looks up a key that is not one of the node's. Returns `None` if it does not resemble the key of an issuer either.
-pub(super) fn meaning(key: &str) -> Option<Meaning> {
+pub(super) fn meaning(key: &str) -> Option<ResolvedName> {
     let name = key.split('.').nth(2)?;
     let known: Vec<String> = ISSUER_DEFINITIONS.iter().map(|definition| definition.name.replace(NAME, name)).collect();
     if let Some(at) = known.iter().position(|known| known == key) {
@@ -45,13 +45,17 @@ pub(super) fn meaning(key: &str) -> Option<Meaning> {
             && name.bytes().all(|b| matches!(b, b'a'..=b'z' | b'0'..=b'9' | b'-'));
         let problem =
             || format!("{key}: the name of an issuer has 1 to {NAME_BYTES_MAX} characters of a-z, 0-9 and '-'");
-        return Some(if is_name { Meaning::Key(&ISSUER_DEFINITIONS[at]) } else { Meaning::Unknown(problem()) });
+        return Some(if is_name {
+            ResolvedName::Key(&ISSUER_DEFINITIONS[at])
+        } else {
+            ResolvedName::Unknown(problem())
+        });
     }
     let with_name = key.replacen(START, &format!("{START}{NAME}."), 1);
     let without_name = ISSUER_DEFINITIONS.iter().map(|definition| definition.name).find(|known| *known == with_name);
     let near =
         without_name.or_else(|| nearest(key, known.iter().map(String::as_str)).filter(|_| key.starts_with("auth.")))?;
-    Some(Meaning::Unknown(format!("there is no key '{key}'; did you mean '{near}'?")))
+    Some(ResolvedName::Unknown(format!("there is no key '{key}'; did you mean '{near}'?")))
 }
 
 /// The names of the issuers that occur in `keys`.

@@ -36,7 +36,7 @@ pub struct PeerConfig {
     /// The secret that they prove, if there is one.
     pub secret: Option<Secret>,
     /// The nodes that found a new cluster together, with their peer addresses.
-    pub founders: BTreeMap<NodeId, String>,
+    pub initial_voters: BTreeMap<NodeId, String>,
     /// Peer addresses of nodes of an existing cluster.
     pub seeds: Vec<String>,
     /// Whether a new node joins without an operator.
@@ -55,10 +55,10 @@ impl PeerConfig {
             return Ok(None);
         };
         let secret = secret(values)?;
-        let founders = nodes(values, VOTERS)?;
+        let initial_voters = nodes(values, VOTERS)?;
         let routes = nodes(values, "peer.routes")?;
         let seeds = values.list(SEEDS).iter().map(|seed| callable(SEEDS, seed)).collect::<Result<Vec<_>, _>>()?;
-        if listeners.peer.is_none() && secret.is_none() && founders.is_empty() && seeds.is_empty() {
+        if listeners.peer.is_none() && secret.is_none() && initial_voters.is_empty() && seeds.is_empty() {
             return Ok(None);
         }
         let listener = listeners.peer.unwrap_or_else(|| Address { host: "127.0.0.1".to_owned(), port: 8081 });
@@ -70,12 +70,12 @@ impl PeerConfig {
         }
         advertised.peer.as_ref().map(|address| callable("advertised.listeners", &address.to_string())).transpose()?;
         let joins_itself = values.text("controller.quorum.auto.join.enable") == "true";
-        Ok(Some(Self { listener, advertised: advertised.peer, secret, founders, seeds, joins_itself, routes }))
+        Ok(Some(Self { listener, advertised: advertised.peer, secret, initial_voters, seeds, joins_itself, routes }))
     }
 
     /// Whether the configuration names other nodes than `own`. Such a node founds no cluster alone.
     pub fn knows_others(&self, own: NodeId) -> bool {
-        !self.seeds.is_empty() || self.founders.keys().any(|founder| *founder != own)
+        !self.seeds.is_empty() || self.initial_voters.keys().any(|voter| *voter != own)
     }
 }
 
@@ -86,10 +86,10 @@ pub(super) fn roles(values: &Values<'_>) -> Result<Roles, String> {
         return Err("process.roles: the roles are broker, controller, or both".to_owned());
     }
     let own = NodeId::new(values.number("node.id"));
-    let founders = nodes(values, VOTERS).unwrap_or_default();
-    let is_founder =
-        founders.contains_key(&own) || (values.optional(VOTERS).is_none() && values.optional(SEEDS).is_none());
-    if is_founder && !has("controller") {
+    let initial_voters = nodes(values, VOTERS).unwrap_or_default();
+    let is_initial_voter =
+        initial_voters.contains_key(&own) || (values.optional(VOTERS).is_none() && values.optional(SEEDS).is_none());
+    if is_initial_voter && !has("controller") {
         return Err(format!(
             "process.roles: a node that founds a cluster needs the role controller; name other nodes in {SEEDS}"
         ));

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use tidegate_types::cluster_config;
 
-use super::definition::{DEFINITIONS, Meaning, meaning};
+use super::definition::{DEFINITIONS, ResolvedName, meaning};
 use super::setting::{ClusterSetting, Setting, Source};
 use super::{Config, ConfigError, Loaded, issuers, properties, tree};
 
@@ -38,7 +38,7 @@ pub struct Flag {
 /// # Errors
 /// [`ConfigError`] with all problems, each with its source.
 pub fn load(inputs: &Inputs) -> Result<Loaded, ConfigError> {
-    let mut given = Given::default();
+    let mut given = RawSettings::default();
     if let Some(path) = &inputs.file {
         given.file(path, &read_file(path)?)?;
     }
@@ -104,7 +104,7 @@ fn is_of_service(variable: &str, value: &str) -> bool {
 
 /// The values that were read so far.
 #[derive(Debug, Default)]
-pub(super) struct Given {
+pub(super) struct RawSettings {
     values: BTreeMap<String, Setting>,
     /// By the name under which the cluster stores them.
     cluster: BTreeMap<&'static str, ClusterSetting>,
@@ -112,7 +112,7 @@ pub(super) struct Given {
     problems: Vec<String>,
 }
 
-impl Given {
+impl RawSettings {
     /// Reads a file.
     pub(super) fn file(&mut self, path: &Path, text: &str) -> Result<(), ConfigError> {
         let shown = path.display().to_string();
@@ -164,34 +164,34 @@ impl Given {
     /// Sets one value. Returns the key's own name, or `None` if the value was not set.
     fn set(&mut self, key: &str, value: &str, source: &Source) -> Option<String> {
         let (meaning, own) = match meaning(key) {
-            Meaning::Key(definition) => (Meaning::Key(definition), definition.name),
-            unknown @ Meaning::Unknown(_) => (issuers::meaning(key).unwrap_or(unknown), key),
+            ResolvedName::Key(definition) => (ResolvedName::Key(definition), definition.name),
+            unknown @ ResolvedName::Unknown(_) => (issuers::meaning(key).unwrap_or(unknown), key),
             other => (other, key),
         };
         match meaning {
-            Meaning::Key(definition) if definition.kind.accepts(value.trim()) => {
+            ResolvedName::Key(definition) if definition.kind.accepts(value.trim()) => {
                 let value = value.trim().to_owned();
                 let setting = Setting { key: own.to_owned(), definition, value, source: source.clone() };
                 self.values.insert(own.to_owned(), setting);
                 Some(own.to_owned())
             }
-            Meaning::Key(definition) => {
+            ResolvedName::Key(definition) => {
                 let shown = if definition.secret { "(secret)" } else { value };
                 self.problems.push(format!("{source}: {key} must be {}, not '{shown}'", definition.kind));
                 Some(own.to_owned())
             }
-            Meaning::Cluster => match cluster_config::resolve(key, value.trim()) {
+            ResolvedName::Cluster => match cluster_config::resolve(key, value.trim()) {
                 Ok(config) => Some(self.set_cluster(ClusterSetting { config, source: source.clone() }).to_owned()),
                 Err(error) => {
                     self.problems.push(format!("{source}: {error}"));
                     None
                 }
             },
-            Meaning::Nothing => {
+            ResolvedName::Nothing => {
                 self.without_meaning.insert(key.to_owned());
                 None
             }
-            Meaning::Unknown(problem) => {
+            ResolvedName::Unknown(problem) => {
                 self.problems.push(format!("{source}: {problem}"));
                 None
             }

@@ -8,7 +8,7 @@ use std::collections::HashSet;
 use std::fmt::{Display, Write as _};
 
 use metrics_exporter_prometheus::PrometheusHandle;
-use tidegate_cluster::{Gateway, GroupLag, GroupStats, LimitKind, QueueFigures, QueueOverview, TopicStats};
+use tidegate_cluster::{Gateway, GroupLag, GroupStats, LimitKind, QueueOverview, QueueStats, TopicStats};
 use tidegate_model::queues::End;
 use tidegate_types::metric;
 
@@ -121,26 +121,25 @@ impl Page {
     fn queues(&mut self, queues: &[QueueOverview]) {
         let label = |overview: &QueueOverview| format!("queue=\"{}\"", escaped(overview.queue.name.as_str()));
         let listed =
-            Vec::from_iter(queues.iter().take(QUEUES_MAX).filter_map(|it| Some((label(it), it.figures.as_ref()?))));
+            Vec::from_iter(queues.iter().take(QUEUES_MAX).filter_map(|it| Some((label(it), it.stats.as_ref()?))));
 
-        let open = listed.iter().flat_map(|(queue, QueueFigures { counts, unread, dead, .. })| {
+        let open = listed.iter().flat_map(|(queue, QueueStats { counts, unread, dead, .. })| {
             let states = [
                 ("unread", *unread),
                 ("ready", counts.ready as u64),
-                ("waiting", counts.waiting as u64),
-                ("timed", counts.timed as u64),
+                ("blocked", counts.blocked as u64),
+                ("delayed", counts.delayed as u64),
                 ("leased", counts.leased as u64),
-                ("dying", counts.dying as u64),
+                ("dead_lettering", counts.dead_lettering as u64),
                 ("dead", *dead),
             ];
             states.map(|(state, count)| (format!("{queue},state=\"{state}\""), count))
         });
         self.family("tidegate_queue_records", open);
 
-        let ended = listed.iter().flat_map(|(queue, figures)| {
-            End::ALL.map(|end| {
-                (format!("{queue},end=\"{}\"", end.as_str()), figures.totals.get(&end).copied().unwrap_or(0))
-            })
+        let ended = listed.iter().flat_map(|(queue, stats)| {
+            End::ALL
+                .map(|end| (format!("{queue},end=\"{}\"", end.as_str()), stats.totals.get(&end).copied().unwrap_or(0)))
         });
         self.family("tidegate_queue_ended_records_total", ended);
 

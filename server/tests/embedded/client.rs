@@ -111,8 +111,8 @@ async fn records() {
     let mut lines = Lines::new();
     lines.push(&sent[3]).unwrap();
     assert_eq!(client.produce_lines("t", lines, &DEFAULT).await.unwrap().committed_records, 1);
-    let packed = batch::encode(&sent[4..], Codec::Zstd).unwrap();
-    let appended = client.produce_batches("t", 0, packed, &DEFAULT).await.unwrap();
+    let compressed = batch::encode(&sent[4..], Codec::Zstd).unwrap();
+    let appended = client.produce_batches("t", 0, compressed, &DEFAULT).await.unwrap();
     assert_eq!((appended.base_offset, appended.last_offset), (Some(4), Some(4)));
 
     let fetched = client.fetch("t", 0, &Fetch::default()).await.unwrap();

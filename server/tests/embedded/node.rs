@@ -47,7 +47,7 @@ impl TestNode {
         let store = Store::open(io, Path::new("/data"), node_id, Uuid::new_v4())?;
         let kv = KvStore::open(&metadata.path().join("kv"), node_id, Uuid::new_v4())?;
         let first_start =
-            Bootstrap::Found { cluster_id: ClusterId::new(Uuid::new_v4()), secret: ClusterSecret::new([7; 32]) };
+            Bootstrap::NewCluster { cluster_id: ClusterId::new(Uuid::new_v4()), secret: ClusterSecret::new([7; 32]) };
         let raft = RaftConfig {
             peer_address: None,
             first_start,
@@ -78,7 +78,7 @@ impl TestNode {
             scan_bytes_per_second: 0,
             scan_pause: std::time::Duration::ZERO,
             producer_expiration: PRODUCER_EXPIRATION,
-            mending_backoff: tidegate_cluster::MENDING_BACKOFF,
+            repair_backoff: tidegate_cluster::REPAIR_BACKOFF,
             journal_bytes: 0,
             idempotency_memory: IDEMPOTENCY_MEMORY,
         };

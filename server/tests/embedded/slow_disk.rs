@@ -84,9 +84,9 @@ enum Outcome {
 }
 
 /// Sends one batch. All clients share its bytes, so a thousand of them need little memory.
-async fn send(client: Client, partition: u32, packed: Bytes) -> (Outcome, Instant) {
+async fn send(client: Client, partition: u32, encoded: Bytes) -> (Outcome, Instant) {
     let start = Instant::now();
-    let outcome = match client.produce_batches("t", partition, packed, &ProduceOptions::default()).await {
+    let outcome = match client.produce_batches("t", partition, encoded, &ProduceOptions::default()).await {
         Ok(appended) => Outcome::Acknowledged { partition, offset: appended.base_offset.unwrap() },
         Err(Error::Problem(problem)) if problem.known_code() == Some(ErrorCode::Overloaded) => {
             assert_eq!((problem.status, problem.retryable, problem.side_effects.as_str()), (Some(503), true, "none"));
@@ -110,14 +110,14 @@ async fn a_hanging_disk_does_not_fill_memory() {
     let (mut node, client) = FaultyNode::start();
     client.create_topic("t", &NewTopic { partitions: Some(PARTITIONS), ..NewTopic::default() }).await.unwrap();
     let record = NewRecord::bytes(vec![b'v'; VALUE_BYTES]).timestamp(1_600_000_000_000);
-    let packed = batch::encode(&[record], Codec::None).unwrap();
+    let encoded = batch::encode(&[record], Codec::None).unwrap();
 
     let before = memory_bytes(node.child.id(), "VmRSS").unwrap();
     node.delay_syncs(STALL_MS);
     let mut outcomes: JoinSet<_> = (0..PARTITIONS)
         .cycle()
         .take(CLIENTS)
-        .map(|partition| send(client.clone(), partition, packed.clone()))
+        .map(|partition| send(client.clone(), partition, encoded.clone()))
         .collect();
     let mut acknowledged = Vec::new();
     let mut refusals = Vec::new();

@@ -87,7 +87,7 @@ impl Compactor {
     }
 
     /// Why the log should be compacted; `None` if it should not.
-    pub fn look(&self, policy: &CompactionPolicy, high_watermark: Offset, now: Moment) -> Option<DirtyRatio> {
+    pub fn compaction_due(&self, policy: &CompactionPolicy, high_watermark: Offset, now: Moment) -> Option<DirtyRatio> {
         let facts = facts(&self.shared.segments.load());
         let wall = now.wall;
         let now = self.shared.clock.time(now);

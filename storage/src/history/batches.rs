@@ -5,8 +5,8 @@ use std::sync::LazyLock;
 use tidegate_types::producer_id::IDEMPOTENCY_KEY_IDS;
 use tidegate_types::topic_config::{CleanupPolicy, Durability};
 use tidegate_types::{
-    BatchBuilder, Codec, Encoding, LeaderEpoch, Limits, ProducerStamp, RecordSetBuilder, SequencedBatch, StoredBatch,
-    Timestamp, TopicConfig,
+    BatchBuilder, Codec, Encoding, LeaderEpoch, Limits, ProducerSequence, RecordSetBuilder, SequencedBatch,
+    StoredBatch, Timestamp, TopicConfig,
 };
 
 use super::model::Appended;
@@ -33,22 +33,22 @@ pub(super) struct BatchWriter<'p> {
 impl BatchWriter<'_> {
     /// The producer of the batch that begins at the next offset: none, an idempotency key, or one of three that number
     /// their records.
-    fn next_stamp(&self) -> Option<ProducerStamp> {
+    fn next_producer_sequence(&self) -> Option<ProducerSequence> {
         let mut random = SplitMix(self.end ^ 0x5eed_0000);
         match random.below(4) {
             0 | 1 => None,
-            2 => Some(ProducerStamp {
+            2 => Some(ProducerSequence {
                 id: IDEMPOTENCY_KEY_IDS | (random.next() >> 2).cast_signed(),
                 epoch: 0,
                 sequence: 7,
             }),
             _ => {
                 let far =
-                    ProducerStamp { id: 1 + i64::try_from(random.below(3)).unwrap(), epoch: 0, sequence: 1 << 20 };
+                    ProducerSequence { id: 1 + i64::try_from(random.below(3)).unwrap(), epoch: 0, sequence: 1 << 20 };
                 let DuplicateCheck::Gap { expected } = self.plan.check(far, 1) else {
-                    return Some(ProducerStamp { sequence: 0, ..far });
+                    return Some(ProducerSequence { sequence: 0, ..far });
                 };
-                Some(ProducerStamp { sequence: expected, ..far })
+                Some(ProducerSequence { sequence: expected, ..far })
             }
         }
     }
@@ -58,7 +58,7 @@ impl BatchWriter<'_> {
         let base = self.end;
         let records = 1 + random.below(4);
         let padding = if random.one_in(10) { 700 } else { 10 + usize::try_from(random.below(90)).unwrap() };
-        let stamp = self.next_stamp();
+        let producer = self.next_producer_sequence();
         let mut set = RecordSetBuilder::with_capacity(&LIMITS, 0, 0);
         for n in 0..records {
             let key = (self.is_compacted || random.one_in(2)).then(|| u8::try_from(random.below(6)).unwrap());
@@ -75,7 +75,7 @@ impl BatchWriter<'_> {
                 value,
                 epoch: self.epoch,
                 batch_end: base + records - 1,
-                stamp: stamp.filter(|_| n == 0),
+                producer: producer.filter(|_| n == 0),
                 arrival: self.arrival,
                 is_gap: false,
             });
@@ -84,9 +84,9 @@ impl BatchWriter<'_> {
         builder.push(&set.finish());
         let codec = if random.one_in(6) { random.pick(&Codec::ALL) } else { Codec::None };
         let mut batch = builder.finish().recompress(codec, usize::MAX).unwrap();
-        if let Some(stamp) = stamp {
-            self.plan.write(stamp, u32::try_from(records).unwrap(), offset(base));
-            batch = batch.with_producer(stamp);
+        if let Some(producer) = producer {
+            self.plan.write(producer, u32::try_from(records).unwrap(), offset(base));
+            batch = batch.with_producer(producer);
         }
         self.end += records;
         batch.sequence(offset(base), LeaderEpoch::new(self.epoch)).unwrap()
@@ -105,7 +105,7 @@ impl BatchWriter<'_> {
             return batch;
         }
         for record in &mut self.records[first..] {
-            *record = Appended::gap(record.batch_end, record.stamp);
+            *record = Appended::gap(record.batch_end, record.producer);
         }
         let emptied = StoredBatch::parse(&batch.parts().concat().into()).unwrap().emptied();
         SequencedBatch::from_stored(&emptied).unwrap()

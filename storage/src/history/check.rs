@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidegate_types::batch::StoredBatches;
-use tidegate_types::{Offset, ProducerStamp, Timestamp};
+use tidegate_types::{Offset, ProducerSequence, Timestamp};
 
 use super::model::ReadRecord;
 use super::partition::Partition;
@@ -91,34 +91,34 @@ fn times(reader: &LogReader, found: &[ReadRecord], end: u64, random: &mut SplitM
 fn producers(log: &PartitionLog, partition: &Partition) -> Check {
     let plan = log.producers().plan();
     let last = if partition.may_forget_producers { last_stored(log)? } else { partition.model.last_batches() };
-    for (stamp, first, end) in last.into_values() {
-        let verdict = plan.check(stamp, u32::try_from(end - first + 1).unwrap());
+    for (producer, first, end) in last.into_values() {
+        let outcome = plan.check(producer, u32::try_from(end - first + 1).unwrap());
         // Later batches of a producer may have been compacted.
-        let is_recognised = verdict == (DuplicateCheck::Written { offset: offset(first) })
+        let is_recognised = outcome == (DuplicateCheck::Written { offset: offset(first) })
             || partition.may_forget_producers
-                && matches!(verdict, DuplicateCheck::Forgotten { .. })
-                && !stamp.is_idempotency_key();
-        ensure!(is_recognised, "{stamp:?} was written at {first}, but the check returned {verdict:?}");
+                && matches!(outcome, DuplicateCheck::Forgotten { .. })
+                && !producer.is_idempotency_key();
+        ensure!(is_recognised, "{producer:?} was written at {first}, but the check returned {outcome:?}");
     }
-    for (stamp, records) in &partition.model.truncated {
-        let verdict = plan.check(*stamp, *records);
-        let is_written = matches!(verdict, DuplicateCheck::Written { .. } | DuplicateCheck::Forgotten { .. });
-        ensure!(!is_written, "the records of {stamp:?} were truncated, but the check returned {verdict:?}");
+    for (producer, records) in &partition.model.truncated {
+        let outcome = plan.check(*producer, *records);
+        let is_written = matches!(outcome, DuplicateCheck::Written { .. } | DuplicateCheck::Forgotten { .. });
+        ensure!(!is_written, "the records of {producer:?} were truncated, but the check returned {outcome:?}");
     }
     Ok(())
 }
 
 /// The last batch of each producer whose header is still in a file, also before the log's start: its stamp, first and
 /// last offset.
-fn last_stored(log: &PartitionLog) -> Result<BTreeMap<i64, (ProducerStamp, u64, u64)>, String> {
+fn last_stored(log: &PartitionLog) -> Result<BTreeMap<i64, (ProducerSequence, u64, u64)>, String> {
     let mut last = BTreeMap::new();
     for segment in log.reader().segments().iter() {
         let mut bytes = vec![0; usize::try_from(segment.bytes()).unwrap()];
         let opened = segment.open().map_err(|error| error.to_string())?;
         read_exact_at(opened.file.as_ref(), &mut bytes, 0).map_err(|error| error.to_string())?;
         for header in StoredBatches::new(bytes.into()).flatten().map(|batch| batch.header) {
-            if let Some(stamp) = header.producer() {
-                last.insert(stamp.id, (stamp, header.first_offset().get(), header.last_offset().get()));
+            if let Some(producer) = header.producer() {
+                last.insert(producer.id, (producer, header.first_offset().get(), header.last_offset().get()));
             }
         }
     }

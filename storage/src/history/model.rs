@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidegate_types::ProducerStamp;
+use tidegate_types::ProducerSequence;
 
 use super::{Check, ensure};
 
@@ -17,7 +17,7 @@ pub(super) struct Appended {
     /// The last offset of its batch.
     pub(super) batch_end: u64,
     /// The producer of its batch, if this is the first record in it.
-    pub(super) stamp: Option<ProducerStamp>,
+    pub(super) producer: Option<ProducerSequence>,
     /// When it arrived, by a clock that never jumps.
     pub(super) arrival: i64,
     /// There is no record at this offset, and none may appear.
@@ -26,8 +26,8 @@ pub(super) struct Appended {
 
 impl Appended {
     /// An offset without a record.
-    pub(super) fn gap(batch_end: u64, stamp: Option<ProducerStamp>) -> Self {
-        Self { timestamp: 0, key: None, value: None, epoch: 0, batch_end, stamp, arrival: i64::MIN, is_gap: true }
+    pub(super) fn gap(batch_end: u64, producer: Option<ProducerSequence>) -> Self {
+        Self { timestamp: 0, key: None, value: None, epoch: 0, batch_end, producer, arrival: i64::MIN, is_gap: true }
     }
 }
 
@@ -75,7 +75,7 @@ pub(super) struct Model {
     /// A truncation that was not acknowledged.
     pub(super) possible_truncation: Option<ExpectedTruncation>,
     /// The producers of batches that the last truncation has removed, each with the number of its records.
-    pub(super) truncated: Vec<(ProducerStamp, u32)>,
+    pub(super) truncated: Vec<(ProducerSequence, u32)>,
     pub(super) compactions: Vec<Compaction>,
     /// After a failed sync, unsynced records may be gone even from the page cache.
     pub(super) has_failed_sync: bool,
@@ -161,8 +161,8 @@ impl Model {
             ),
         }
         let removed = (0..).zip(&self.appended).skip(if *is_all { 0 } else { index(end) });
-        let stamped = removed.filter_map(|(offset, first)| Some((first.stamp?, first.batch_end + 1 - offset)));
-        self.truncated = stamped.map(|(stamp, records)| (stamp, u32::try_from(records).unwrap())).collect();
+        let sequenced = removed.filter_map(|(offset, first)| Some((first.producer?, first.batch_end + 1 - offset)));
+        self.truncated = sequenced.map(|(producer, records)| (producer, u32::try_from(records).unwrap())).collect();
         self.appended.truncate(index(end));
         // `begin_at` may cut through a batch.
         self.appended
@@ -176,7 +176,7 @@ impl Model {
         // Compaction may have removed a record for a later one that is gone now. It does not come back.
         for (offset, appended) in (0..).zip(&mut self.appended).skip(index(start)) {
             if !readable.contains(&offset) {
-                *appended = Appended::gap(appended.batch_end, appended.stamp);
+                *appended = Appended::gap(appended.batch_end, appended.producer);
             }
         }
         self.compactions.iter_mut().for_each(|compaction| compaction.end = compaction.end.min(end));
@@ -232,9 +232,9 @@ impl Model {
     }
 
     /// The last batch of each producer and idempotency key: its stamp, first and last offset.
-    pub(super) fn last_batches(&self) -> BTreeMap<i64, (ProducerStamp, u64, u64)> {
+    pub(super) fn last_batches(&self) -> BTreeMap<i64, (ProducerSequence, u64, u64)> {
         let batches =
-            (0..).zip(self.written()).filter_map(|(offset, first)| Some((first.stamp?, offset, first.batch_end)));
+            (0..).zip(self.written()).filter_map(|(offset, first)| Some((first.producer?, offset, first.batch_end)));
         batches.map(|batch| (batch.0.id, batch)).collect()
     }
 

@@ -34,7 +34,7 @@ impl World {
         partition.may_forget_producers |=
             is_faulty && ((44..70).contains(&what) || partition.model.start == partition.model.end);
         if partition.is_poisoned && what % 2 == 1 && partition.log.as_ref().is_some_and(|log| !log.is_writable()) {
-            return self.mend(turn, at, random);
+            return self.repair(turn, at, random);
         }
         if partition.is_poisoned && what < 60 {
             // Only a restart helps.
@@ -139,12 +139,12 @@ impl World {
     }
 
     /// Repairs a poisoned log.
-    fn mend(&mut self, turn: u64, at: usize, random: &mut SplitMix) -> Result<Next, String> {
+    fn repair(&mut self, turn: u64, at: usize, random: &mut SplitMix) -> Result<Next, String> {
         let moment = self.moment();
-        let mended = self.partitions[at].log.as_mut().unwrap().mend(moment);
-        self.report(format!("{turn}: mend {at}: {mended:?}, at step {}", self.disk.steps()));
-        if self.may_fail(mended)? {
-            self.partitions[at].mended()?;
+        let repaired = self.partitions[at].log.as_mut().unwrap().repair(moment);
+        self.report(format!("{turn}: mend {at}: {repaired:?}, at step {}", self.disk.steps()));
+        if self.may_fail(repaired)? {
+            self.partitions[at].repaired()?;
             // The repair may have finished a follower's truncation, or removed an epoch that began behind unsynced
             // records. A node begins its epoch before each append.
             let partition = &mut self.partitions[at];
@@ -284,7 +284,7 @@ impl World {
         let partition = &mut self.partitions[at];
         let compactor = partition.log.as_ref().unwrap().compactor();
         let high_watermark = offset(partition.high_watermark());
-        if compactor.look(&policy, high_watermark, moment).is_none() {
+        if compactor.compaction_due(&policy, high_watermark, moment).is_none() {
             return Ok(("look", Outcome::Done));
         }
         let horizon = now.saturating_add(policy.delete_retention_ms);

@@ -99,7 +99,7 @@ impl Partition {
     }
 
     /// A poisoned log takes writes again. It ends where recovery would have ended it, and all of it is synced.
-    pub(super) fn mended(&mut self) -> Check {
+    pub(super) fn repaired(&mut self) -> Check {
         let (start, end, synced) =
             self.log.as_ref().map(|log| (log.log_start(), log.log_end(), log.synced_end())).unwrap();
         ensure!(synced == end, "a repaired log shows records that are not synced");

@@ -69,7 +69,7 @@ pub fn verify_all(io: &dyn Io, path: &Path, again: &mut dyn FnMut(u32) -> bool) 
         Ok(Summary { findings: std::mem::take(&mut journal.damage), ..Summary::default() })
     })?;
     for directory in directories {
-        let look = || {
+        let check = || {
             if let Some(note) = journal.lacking_in(&directory) {
                 return Ok(Summary { notes: vec![note.clone()], ..Summary::default() });
             }
@@ -80,7 +80,7 @@ pub fn verify_all(io: &dyn Io, path: &Path, again: &mut dyn FnMut(u32) -> bool) 
             }
             Ok(summary)
         };
-        match settled(again, look) {
+        match settled(again, check) {
             // The topic was deleted during the check.
             Err(error)
                 if is_root
@@ -99,18 +99,18 @@ pub fn verify_all(io: &dyn Io, path: &Path, again: &mut dyn FnMut(u32) -> bool) 
 /// Repeats the check until it finds nothing or `again` returns false. Keeps only findings that every check reports.
 fn settled(
     again: &mut dyn FnMut(u32) -> bool,
-    mut look: impl FnMut() -> Result<Summary, Error>,
+    mut check: impl FnMut() -> Result<Summary, Error>,
 ) -> Result<Summary, Error> {
-    let mut seen = look();
-    for looks in 1.. {
+    let mut seen = check();
+    for attempts in 1.. {
         let is_settled = match &seen {
             Ok(summary) => summary.findings.is_empty() && summary.notes.is_empty(),
             Err(error) => !is_gone(error),
         };
-        if is_settled || !again(looks) {
+        if is_settled || !again(attempts) {
             break;
         }
-        let mut now = look();
+        let mut now = check();
         if let (Ok(seen), Ok(now)) = (&seen, &mut now) {
             let same = |a: &Finding, b: &Finding| (a.kind, &a.path, a.position) == (b.kind, &b.path, b.position);
             let seen: Vec<_> = seen.findings.iter().chain(&seen.notes).collect();

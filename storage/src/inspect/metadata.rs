@@ -76,7 +76,7 @@ impl LostMetadata {
     /// # Errors
     /// [`Error::Directory`] if the metadata exists, if there are no partitions, if they contradict one another, or if a
     /// node uses the directory; [`Error::Corrupt`] if `meta.properties` is damaged; [`Error::Io`].
-    pub fn look(io: Arc<dyn Io>, root: &Path) -> Result<Self, Error> {
+    pub fn inspect(io: Arc<dyn Io>, root: &Path) -> Result<Self, Error> {
         let refuse = |reason: String| Error::Directory { path: root.to_owned(), reason };
         let entries = io.list(root).map_err(Error::io("list", root))?;
         check_format(io.as_ref(), root)?;

@@ -286,7 +286,7 @@ fn split<'a>(check: &'a PartitionCheck, cut_all: bool, left: &mut Vec<String>) -
         }
         parts.end = check.segments.get(place + 1).map(|next| next.base);
         left.push(format!(
-            "{}, byte {}: the node opens the log in spite of the damage, so nothing is cut: readers get an error there and can continue after it; --cut cuts the log there",
+            "{}, byte {}: the node opens the log in spite of the damage, so nothing is cut: readers get an error there and can continue after it; --truncate cuts the log there",
             seen.path.display(),
             seen.valid.bytes
         ));

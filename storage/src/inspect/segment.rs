@@ -51,7 +51,7 @@ pub(super) struct SegmentCheck {
     /// The offset after good batches that follow the damage.
     pub(super) valid_after_damage: Option<Offset>,
     /// A position where offsets are missing although the log was not compacted.
-    pub(super) gap: Option<Jump>,
+    pub(super) gap: Option<OffsetGap>,
     /// Whether offsets are missing, for any reason.
     pub(super) has_gaps: bool,
     pub(super) indexes: Indexes,
@@ -95,7 +95,7 @@ pub(super) enum Indexes {
 
 /// A batch that begins after the offset where the previous one ends.
 #[derive(Debug, Clone)]
-pub(super) struct Jump {
+pub(super) struct OffsetGap {
     /// The segment up to this batch.
     pub(super) before: ValidPart,
     pub(super) reason: String,
@@ -148,8 +148,8 @@ struct SegmentScan<'a> {
     valid: ValidPart,
     /// The segment before the first batch that begins too late, and the reason; and the same for the last batch, if it
     /// begins too late.
-    first_jump: Option<Jump>,
-    last_jump: Option<Jump>,
+    first_jump: Option<OffsetGap>,
+    last_jump: Option<OffsetGap>,
     index: Entries<IndexEntry>,
     times: Entries<TimeEntry>,
     indexes_match: bool,
@@ -221,8 +221,8 @@ impl<'a> SegmentScan<'a> {
             if !may_jump {
                 return Err(reason);
             }
-            self.first_jump.get_or_insert_with(|| Jump { before, reason: reason.clone() });
-            self.last_jump = Some(Jump { before, reason });
+            self.first_jump.get_or_insert_with(|| OffsetGap { before, reason: reason.clone() });
+            self.last_jump = Some(OffsetGap { before, reason });
         }
         self.records(position, batch);
         self.epoch(position, header);

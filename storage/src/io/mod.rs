@@ -1,5 +1,5 @@
 //! The interface to the file system. All files except those of RocksDB are accessed through [`Io`] and [`File`]. Tests
-//! use [`Faulty`], a simulated disk with faults.
+//! use `Faulty`, a simulated disk that injects faults (cargo feature `faulty-disk`).
 
 use std::fmt::Debug;
 use std::fs;
@@ -11,12 +11,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+#[cfg(any(test, feature = "faulty-disk"))]
 mod faulty;
 mod file_system;
 mod removed;
 
 #[cfg(test)]
 pub(crate) use faulty::SplitMix;
+#[cfg(any(test, feature = "faulty-disk"))]
 pub use faulty::{Crash, Failure, FaultPlan, Faulty, Operation};
 pub use file_system::FileSystem;
 use file_system::RealFileSystem;

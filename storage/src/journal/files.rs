@@ -85,8 +85,8 @@ pub(crate) fn read_frames(
     let mut lost = Vec::new();
     let mut next = checkpoint.first_frame;
     let mut buffer = Vec::new();
-    for turn in 0..checkpoint.files {
-        let path = path_of(directory, (checkpoint.first_file + turn) % checkpoint.files);
+    for file_seq in 0..checkpoint.files {
+        let path = path_of(directory, (checkpoint.first_file + file_seq) % checkpoint.files);
         let corrupt = |position, reason| Error::Corrupt { path: path.clone(), position, reason };
         let file = match io.open(&path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {

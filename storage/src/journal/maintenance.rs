@@ -66,7 +66,7 @@ impl Journal {
         let mut checkpoint = self.checkpoint.lock();
         {
             let state = self.state.lock();
-            if !matches!(state.phase, Phase::Closed) || state.needed_turn().is_some() {
+            if !matches!(state.phase, Phase::Closed) || state.needed_file_seq().is_some() {
                 return Ok(matches!(state.phase, Phase::Empty));
             }
         }
@@ -115,16 +115,16 @@ impl Journal {
     fn free_files(&self) -> Result<(), Error> {
         let mut checkpoint = self.checkpoint.lock();
         let start = self.change(|state| {
-            let needed = state.needed_turn();
+            let needed = state.needed_file_seq();
             state.open()?.ring.later_start(needed)
         });
-        let Some((turn, first_frame)) = start else { return Ok(()) };
+        let Some((file_seq, first_frame)) = start else { return Ok(()) };
         self.save(&mut checkpoint, |checkpoint| {
-            checkpoint.first_file = file_of(turn);
+            checkpoint.first_file = file_of(file_seq);
             checkpoint.first_frame = first_frame;
             checkpoint.voided.retain(|_, first| *first > first_frame);
         })?;
-        self.grow(|open| open.ring.start_at(turn));
+        self.grow(|open| open.ring.start_at(file_seq));
         Ok(())
     }
 

@@ -156,10 +156,10 @@ impl Journal {
             open.is_full = place.is_none();
             let place = place?;
             let id = open.id;
-            let file = Arc::clone(&open.files[file_of(place.turn)]);
+            let file = Arc::clone(&open.files[file_of(place.file_seq)]);
             for group in &groups[..count] {
                 let new = || JournaledLog { directory: Some(group.directory.to_owned()), unsettled: None };
-                state.logs.entry(group.entry.log).or_insert_with(new).unsettled.get_or_insert(place.turn);
+                state.logs.entry(group.entry.log).or_insert_with(new).unsettled.get_or_insert(place.file_seq);
             }
             Some((count, place, id, file))
         });
@@ -171,8 +171,11 @@ impl Journal {
         let Err(source) = file.write_all_at(&[&frame], place.position).and_then(|()| file.sync_data()) else {
             return count;
         };
-        let error =
-            Error::Io { action: "write and sync", path: files::path_of(&self.directory, file_of(place.turn)), source };
+        let error = Error::Io {
+            action: "write and sync",
+            path: files::path_of(&self.directory, file_of(place.file_seq)),
+            source,
+        };
         tracing::error!(%error, "the journal is closed; each partition syncs its own file until the journal has been opened again");
         self.change(|state| (state.phase, state.failure) = (Phase::Closed, Some(error)));
         0

@@ -165,10 +165,10 @@ impl Journal {
                 }
             }
         };
-        let mut shares = logs.chunks_mut(logs.len().div_ceil(SYNC_THREADS_MAX).max(SEGMENTS_PER_THREAD));
+        let mut chunks = logs.chunks_mut(logs.len().div_ceil(SYNC_THREADS_MAX).max(SEGMENTS_PER_THREAD));
         std::thread::scope(|scope| {
-            let own = shares.next();
-            shares.for_each(|share| drop(scope.spawn(|| sync_each(share))));
+            let own = chunks.next();
+            chunks.for_each(|chunk| drop(scope.spawn(|| sync_each(chunk))));
             own.into_iter().for_each(sync_each);
         });
     }

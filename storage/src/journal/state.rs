@@ -70,7 +70,7 @@ impl State {
     }
 
     /// The oldest turn with a group that is not settled.
-    pub(super) fn needed_turn(&self) -> Option<u64> {
+    pub(super) fn needed_file_seq(&self) -> Option<u64> {
         self.logs.values().filter_map(|log| log.unsettled).min()
     }
 
@@ -80,7 +80,7 @@ impl State {
         let mut due: Vec<_> = self
             .logs
             .iter()
-            .filter_map(|(key, log)| Some((log.unsettled.filter(|turn| *turn < before)?, *key)))
+            .filter_map(|(key, log)| Some((log.unsettled.filter(|file_seq| *file_seq < before)?, *key)))
             .collect();
         due.sort_unstable();
         due.into_iter().map(|(_, key)| key).collect()

@@ -41,7 +41,7 @@ pub(super) enum KeyKind {
     SnapshotData = 11,
     MetadataProducer = 12,
     MetadataAccount = 13,
-    Stamps = 14,
+    StoreGenerations = 14,
     MetadataQueue = 15,
 }
 
@@ -155,7 +155,7 @@ mod tests {
         assert_eq!(log_entry(258), [5, 0, 0, 0, 0, 0, 0, 1, 2]);
         assert_eq!(LOG_END, [6]);
         assert_eq!(KeyKind::Applied.only(), [6]);
-        assert_eq!(KeyKind::Stamps.only(), [14]);
+        assert_eq!(KeyKind::StoreGenerations.only(), [14]);
         assert_eq!(MetadataKey::Cluster.encode(), [7]);
         assert_eq!(MetadataKey::Node(NodeId::new(3)).encode(), [8, 0, 0, 0, 0, 0, 0, 0, 3]);
         assert_eq!(

@@ -124,9 +124,9 @@ impl KvStore {
     ///
     /// # Errors
     /// [`Error::Kv`].
-    pub fn save_stamps(&self, stamps: &[u8]) -> Result<(), Error> {
+    pub fn save_generations(&self, generations: &[u8]) -> Result<(), Error> {
         let mut batch = WriteBatch::default();
-        batch.put(KeyKind::Stamps.only(), stamps);
+        batch.put(KeyKind::StoreGenerations.only(), generations);
         self.write(batch, Sync::Wait)
     }
 
@@ -134,8 +134,8 @@ impl KvStore {
     ///
     /// # Errors
     /// [`Error::Kv`] or [`Error::Corrupt`].
-    pub fn stamps(&self) -> Result<Option<Vec<u8>>, Error> {
-        self.get(&KeyKind::Stamps.only())
+    pub fn generations(&self) -> Result<Option<Vec<u8>>, Error> {
+        self.get(&KeyKind::StoreGenerations.only())
     }
 
     /// Saves the committed position, or removes it. It only makes the next start faster, so this does not wait for the

@@ -70,7 +70,7 @@ pub(crate) struct Recovered {
 /// What is known to be saved outside the segments. The log remembers it, because a checkpoint is locked while it is
 /// written.
 #[derive(Debug)]
-struct Saved {
+struct SavedState {
     /// That the log exists.
     existence: bool,
     /// That the log has had records.
@@ -103,7 +103,7 @@ pub struct PartitionLog {
     active_entry: Option<ManifestEntry>,
     /// The active segment's length when its entry was written, or when this was last tried.
     recorded_bytes: u64,
-    saved: Saved,
+    saved: SavedState,
     journal: JournalUse,
     epochs: LeaderEpochs,
     producers: ProducerState,
@@ -192,7 +192,7 @@ impl PartitionLog {
             log_end,
             synced_end: log_end,
             ends,
-            saved: Saved { existence: checkpoints.high_watermark.find().is_some(), records: false },
+            saved: SavedState { existence: checkpoints.high_watermark.find().is_some(), records: false },
             checkpoints,
             manifest,
             recorded_bytes: active_entry.map_or(0, |entry| entry.bytes),
@@ -395,7 +395,7 @@ impl PartitionLog {
         Ok(self.synced_end)
     }
 
-    /// Whether the log takes writes. After a failed write or sync it does not, until [`PartitionLog::mend`] succeeds.
+    /// Whether the log takes writes. After a failed write or sync it does not, until [`PartitionLog::repair`] succeeds.
     pub fn is_writable(&self) -> bool {
         self.poisoned.is_none()
     }

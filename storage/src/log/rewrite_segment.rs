@@ -27,7 +27,7 @@ impl PartitionLog {
     /// # Errors
     /// [`Error::Io`], also if the disk has no space for the copy; [`Error::Corrupt`] if synced records cannot be read.
     /// The log then still takes no writes.
-    pub fn mend(&mut self, now: Moment) -> Result<(), Error> {
+    pub fn repair(&mut self, now: Moment) -> Result<(), Error> {
         if self.is_writable() {
             return Ok(());
         }

@@ -17,7 +17,9 @@ use crate::files::segment_files::{file_name, remove_if_there};
 use crate::io::{Io, read_exact_at, write_atomically};
 use crate::segment::Segment;
 use crate::segment::batch_scan::check_next;
-use crate::transactions::{AbortedList, AbortedTransaction, INDEX_SUFFIX, IndexSum, Transactions, missing_offsets};
+use crate::transactions::{
+    AbortedList, AbortedTransaction, INDEX_SUFFIX, Transactions, TxnIndexChecksum, missing_offsets,
+};
 
 impl PartitionLog {
     pub(super) fn note_transactions(&self, batches: &[SequencedBatch]) {
@@ -66,7 +68,7 @@ impl PartitionLog {
             self.producer_files.stale_indexes.insert(segment.base);
             write_atomically(io, &path, &bytes).map_err(Error::io("write", &path))?;
 
-            let sum = IndexSum { bytes: length as u64, crc: crc32c::crc32c(&bytes) };
+            let sum = TxnIndexChecksum { bytes: length as u64, crc: crc32c::crc32c(&bytes) };
             self.shared.transactions.write().indexes.insert(segment.base, sum);
             self.producer_files.stale_indexes.remove(&segment.base);
         }
@@ -144,7 +146,12 @@ impl PartitionLog {
 }
 
 /// Adds the entries that `sum` describes to `aborted`. Returns the file's length; `None` if it has other entries.
-fn read_index(io: &dyn Io, path: &Path, sum: IndexSum, aborted: &mut AbortedList) -> std::io::Result<Option<u64>> {
+fn read_index(
+    io: &dyn Io,
+    path: &Path,
+    sum: TxnIndexChecksum,
+    aborted: &mut AbortedList,
+) -> std::io::Result<Option<u64>> {
     const CHUNK_BYTES: usize = 4096 * AbortedTransaction::BYTES;
     let file = io.open(path)?;
     let length = file.len()?;
@@ -234,7 +241,7 @@ impl Replay {
             return Ok(if is_complete { self.transactions } else { Transactions::starting_at(log_end) });
         }
         let Some(damage) = self.damage else { return Ok(self.transactions) };
-        tracing::error!(%damage, "the outcomes of transactions cannot be read; `log repair --cut` cuts the log there");
+        tracing::error!(%damage, "the outcomes of transactions cannot be read; `log repair --truncate` cuts the log there");
         Err(damage)
     }
 }

@@ -39,7 +39,7 @@ impl PartitionLog {
     ///
     /// # Errors
     /// [`Error::Io`] if the truncation could not begin; the log is as it was. [`Error::Poisoned`] if it could not be
-    /// finished: then [`PartitionLog::mend`] finishes it, or the next start.
+    /// finished: then [`PartitionLog::repair`] finishes it, or the next start.
     pub fn truncate_to(&mut self, end: Offset) -> Result<(), Error> {
         self.check_poison()?;
         if end >= self.log_end {

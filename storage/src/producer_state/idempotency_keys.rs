@@ -1,7 +1,7 @@
 //! The idempotency keys that a partition remembers, in the order of their arrival, each with the offset of its records.
 //!
 //! A key needs 24 bytes and 5 bytes in a hash table that is at least half full. It is removed when the window since its
-//! arrival is over, or when there are too many keys. [`IdempotencyKeys::held_ms`] then says how much of the window is
+//! arrival is over, or when there are too many keys. [`IdempotencyKeys::remembered_ms`] then says how much of the window is
 //! left.
 
 use std::collections::VecDeque;
@@ -202,7 +202,7 @@ impl IdempotencyKeys {
     }
 
     /// How long keys are remembered now, in ms: the whole window, unless there were too many keys.
-    pub fn held_ms(&self) -> i64 {
+    pub fn remembered_ms(&self) -> i64 {
         self.let_go
             .map_or(self.rules.window_ms, |let_go| self.rules.window_ms.min(self.now.saturating_sub(let_go).max(0)))
     }
@@ -310,12 +310,12 @@ mod tests {
         }
     }
 
-    /// If there are too many keys, the oldest are removed, and `held_ms` is shorter than the window.
+    /// If there are too many keys, the oldest are removed, and `remembered_ms` is shorter than the window.
     #[test]
-    fn held_ms_is_shorter_for_a_full_window() {
+    fn remembered_ms_is_shorter_for_a_full_window() {
         let mut window = IdempotencyKeys::new(RULES, 0);
         window.advance(10_000);
-        assert_eq!(window.held_ms(), 1_000);
+        assert_eq!(window.remembered_ms(), 1_000);
         for n in 0..150_u64 {
             window.advance(10_000 + n.cast_signed());
             window.note(id(n), 0, offset(n));
@@ -324,9 +324,9 @@ mod tests {
             (window.len(), window.find(id(49)), window.find(id(50)).map(|key| key.offset)),
             (100, None, Some(offset(50)))
         );
-        assert_eq!(window.held_ms(), 100, "the last that went came at 10,049");
+        assert_eq!(window.remembered_ms(), 100, "the last that went came at 10,049");
         window.advance(10_049 + 1_000);
-        assert_eq!(window.held_ms(), 1_000);
+        assert_eq!(window.remembered_ms(), 1_000);
         window.advance(9_000);
         assert!(window.find(id(60)).is_some(), "a clock that goes back keeps what is there");
         window.set_rules(IdempotencyConfig { window_ms: 1_000, entries_max: 10 });

@@ -16,7 +16,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
-use tidegate_types::{BatchHeader, Moment, Offset, Outcome, ProducerEpoch, ProducerStamp, Timestamp};
+use tidegate_types::{BatchHeader, Moment, Offset, Outcome, ProducerEpoch, ProducerSequence, Timestamp};
 
 use crate::transactions::{OpenTransaction, SharedTransactions, Transactions};
 
@@ -29,7 +29,7 @@ pub use idempotency_keys::{IdempotencyConfig, IdempotencyEntry, IdempotencyKeys}
 
 pub use sequences::DuplicateCheck;
 pub(crate) use sequences::ProducerEntry;
-use sequences::{Planned, ProducerTable};
+use sequences::{PlannedProducers, ProducerTable};
 
 /// The idempotency keys of a partition, for readers on other threads. Only the log's writer changes them. It can
 /// therefore write a million keys to a file without blocking the readers.
@@ -46,9 +46,9 @@ impl SharedIdempotencyKeys {
     }
 
     /// Whether the partition knows the key at `now`, in ms, with other records.
-    pub fn is_other(&self, stamp: ProducerStamp, now: i64) -> bool {
+    pub fn is_other(&self, producer: ProducerSequence, now: i64) -> bool {
         let keys = self.read();
-        keys.find(stamp.id).is_some_and(|key| key.sequence != stamp.sequence && !keys.is_over(&key, now))
+        keys.find(producer.id).is_some_and(|key| key.sequence != producer.sequence && !keys.is_over(&key, now))
     }
 
     /// The entry of a key, by its producer id.
@@ -57,8 +57,8 @@ impl SharedIdempotencyKeys {
     }
 
     /// How long keys are remembered now, in ms.
-    pub fn held_ms(&self) -> i64 {
-        self.read().held_ms()
+    pub fn remembered_ms(&self) -> i64 {
+        self.read().remembered_ms()
     }
 }
 
@@ -166,9 +166,9 @@ impl ProducerState {
 
     /// Notes a batch that is no marker.
     fn note(&mut self, header: &BatchHeader, past: HistoryCoverage) {
-        let Some(stamp) = header.producer() else { return };
-        if stamp.is_idempotency_key() {
-            self.keys.write().note(stamp.id, stamp.sequence, header.first_offset());
+        let Some(producer) = header.producer() else { return };
+        if producer.is_idempotency_key() {
+            self.keys.write().note(producer.id, producer.sequence, header.first_offset());
         } else {
             self.sequences.note(header, past == HistoryCoverage::Whole);
         }
@@ -254,7 +254,7 @@ impl ProducerState {
         let open_count = transactions.all_open().len();
         PlannedState {
             producers: self,
-            sequences: Planned::default(),
+            sequences: PlannedProducers::default(),
             keys: HashMap::new(),
             open: HashMap::new(),
             open_count,
@@ -267,7 +267,7 @@ impl ProducerState {
 #[derive(Debug)]
 pub struct PlannedState<'p> {
     producers: &'p ProducerState,
-    sequences: Planned,
+    sequences: PlannedProducers,
     keys: HashMap<i64, KeyUse>,
     /// The transactions that the batches change, by producer id. `None` after a marker.
     open: HashMap<i64, Option<OpenTransaction>>,
@@ -284,26 +284,26 @@ struct KeyUse {
 
 impl PlannedState<'_> {
     /// Checks whether a batch of `records` records was written before.
-    pub fn check(&self, stamp: ProducerStamp, records: u32) -> DuplicateCheck {
-        if !stamp.is_idempotency_key() {
-            return self.sequences.check(&self.producers.sequences, stamp, records);
+    pub fn check(&self, producer: ProducerSequence, records: u32) -> DuplicateCheck {
+        if !producer.is_idempotency_key() {
+            return self.sequences.check(&self.producers.sequences, producer, records);
         }
-        let planned = self.keys.get(&stamp.id).copied();
+        let planned = self.keys.get(&producer.id).copied();
         let known =
-            || self.producers.keys.find(stamp.id).map(|key| KeyUse { sequence: key.sequence, offset: key.offset });
+            || self.producers.keys.find(producer.id).map(|key| KeyUse { sequence: key.sequence, offset: key.offset });
         match planned.or_else(known) {
             None => DuplicateCheck::New,
-            Some(KeyUse { sequence, offset }) if sequence == stamp.sequence => DuplicateCheck::Written { offset },
+            Some(KeyUse { sequence, offset }) if sequence == producer.sequence => DuplicateCheck::Written { offset },
             Some(_) => DuplicateCheck::Reused,
         }
     }
 
     /// Adds a batch that will be written at `offset`.
-    pub fn write(&mut self, stamp: ProducerStamp, records: u32, offset: Offset) {
-        if stamp.is_idempotency_key() {
-            self.keys.insert(stamp.id, KeyUse { sequence: stamp.sequence, offset });
+    pub fn write(&mut self, producer: ProducerSequence, records: u32, offset: Offset) {
+        if producer.is_idempotency_key() {
+            self.keys.insert(producer.id, KeyUse { sequence: producer.sequence, offset });
         } else {
-            self.sequences.plan(&self.producers.sequences, stamp, records, offset);
+            self.sequences.plan(&self.producers.sequences, producer, records, offset);
         }
     }
 
@@ -330,18 +330,18 @@ impl PlannedState<'_> {
     /// As [`PlannedState::write`], for a batch of a transaction.
     pub fn write_transactional(
         &mut self,
-        stamp: ProducerStamp,
+        producer: ProducerSequence,
         records: u32,
         offset: Offset,
         max_timestamp: Timestamp,
     ) {
-        self.write(stamp, records, offset);
+        self.write(producer, records, offset);
 
-        let before = self.open(stamp.id);
+        let before = self.open(producer.id);
         let first_offset = before.map_or(offset, |open| open.first_offset);
         let records_end = offset.checked_add(records.into()).unwrap_or(Offset::MAX);
-        let after = OpenTransaction { producer: stamp.into(), first_offset, records_end, max_timestamp };
-        self.open.insert(stamp.id, Some(after));
+        let after = OpenTransaction { producer: producer.into(), first_offset, records_end, max_timestamp };
+        self.open.insert(producer.id, Some(after));
         self.open_count += usize::from(before.is_none());
     }
 

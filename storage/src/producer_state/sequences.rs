@@ -10,7 +10,7 @@
 use std::collections::{HashMap, HashSet};
 
 use tidegate_types::producer_id::{sequence_after, sequences_behind};
-use tidegate_types::{BatchHeader, Offset, ProducerEpoch, ProducerStamp};
+use tidegate_types::{BatchHeader, Offset, ProducerEpoch, ProducerSequence};
 
 /// Whether a batch was written before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -179,27 +179,28 @@ impl ProducerEntry {
         kept.map_or(Self::new(epoch, Some(0), arrival), |kept| Self { arrival, ..*kept })
     }
 
-    fn check(&self, stamp: ProducerStamp, records: u32) -> DuplicateCheck {
-        if stamp.epoch < self.epoch {
+    fn check(&self, producer: ProducerSequence, records: u32) -> DuplicateCheck {
+        if producer.epoch < self.epoch {
             return DuplicateCheck::Fenced { current: self.epoch };
         }
-        let Some(last) = self.last().filter(|_| stamp.epoch == self.epoch) else {
-            return if stamp.sequence == 0 { DuplicateCheck::New } else { DuplicateCheck::Gap { expected: 0 } };
+        let Some(last) = self.last().filter(|_| producer.epoch == self.epoch) else {
+            return if producer.sequence == 0 { DuplicateCheck::New } else { DuplicateCheck::Gap { expected: 0 } };
         };
         let expected = sequence_after(last.last_sequence, 1);
-        if stamp.sequence == expected {
+        if producer.sequence == expected {
             return DuplicateCheck::New;
         }
-        let is_all_behind = sequences_behind(stamp.sequence, last.last_sequence)
+        let is_all_behind = sequences_behind(producer.sequence, last.last_sequence)
             .is_some_and(|behind| behind >= records.saturating_sub(1));
         if !is_all_behind {
             return DuplicateCheck::Gap { expected };
         }
-        if let Some(offset) = self.batches().iter().rev().find_map(|batch| batch.offset_of(stamp.sequence, records)) {
+        if let Some(offset) = self.batches().iter().rev().find_map(|batch| batch.offset_of(producer.sequence, records))
+        {
             return DuplicateCheck::Written { offset };
         }
         // Sequences before the first known one were never written here.
-        let is_before = self.begins.is_some_and(|begins| sequences_behind(begins, stamp.sequence).is_none());
+        let is_before = self.begins.is_some_and(|begins| sequences_behind(begins, producer.sequence).is_none());
         if is_before {
             DuplicateCheck::Gap { expected }
         } else {
@@ -333,13 +334,13 @@ impl ProducerTable {
 
 /// Producers as they would be after some batches.
 #[derive(Debug, Default)]
-pub(super) struct Planned(HashMap<i64, ProducerEntry>);
+pub(super) struct PlannedProducers(HashMap<i64, ProducerEntry>);
 
-impl Planned {
-    pub(super) fn check(&self, base: &ProducerTable, stamp: ProducerStamp, records: u32) -> DuplicateCheck {
-        match self.0.get(&stamp.id).or_else(|| base.find(stamp.id)) {
-            Some(known) => known.check(stamp, records),
-            None if stamp.sequence == 0 => DuplicateCheck::New,
+impl PlannedProducers {
+    pub(super) fn check(&self, base: &ProducerTable, producer: ProducerSequence, records: u32) -> DuplicateCheck {
+        match self.0.get(&producer.id).or_else(|| base.find(producer.id)) {
+            Some(known) => known.check(producer, records),
+            None if producer.sequence == 0 => DuplicateCheck::New,
             None => DuplicateCheck::Unknown,
         }
     }
@@ -351,11 +352,13 @@ impl Planned {
     }
 
     /// As if the records had been written at `offset`.
-    pub(super) fn plan(&mut self, base: &ProducerTable, stamp: ProducerStamp, records: u32, offset: Offset) {
-        let known = self.0.get(&stamp.id).or_else(|| base.find(stamp.id)).filter(|known| known.epoch == stamp.epoch);
-        let mut known = known.copied().unwrap_or_else(|| ProducerEntry::new(stamp.epoch, Some(stamp.sequence), 0));
-        let last_sequence = sequence_after(stamp.sequence, records.saturating_sub(1));
-        known.push(Batch { first_sequence: stamp.sequence, last_sequence, offset, timestamp: 0 });
-        self.0.insert(stamp.id, known);
+    pub(super) fn plan(&mut self, base: &ProducerTable, producer: ProducerSequence, records: u32, offset: Offset) {
+        let known =
+            self.0.get(&producer.id).or_else(|| base.find(producer.id)).filter(|known| known.epoch == producer.epoch);
+        let mut known =
+            known.copied().unwrap_or_else(|| ProducerEntry::new(producer.epoch, Some(producer.sequence), 0));
+        let last_sequence = sequence_after(producer.sequence, records.saturating_sub(1));
+        known.push(Batch { first_sequence: producer.sequence, last_sequence, offset, timestamp: 0 });
+        self.0.insert(producer.id, known);
     }
 }

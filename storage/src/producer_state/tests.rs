@@ -28,18 +28,18 @@ fn offset(n: u64) -> Offset {
     Offset::new(n).unwrap()
 }
 
-fn stamp(id: i64, epoch: i16, sequence: i32) -> ProducerStamp {
-    ProducerStamp { id, epoch, sequence }
+fn producer_at(id: i64, epoch: i16, sequence: i32) -> ProducerSequence {
+    ProducerSequence { id, epoch, sequence }
 }
 
 /// The header of a batch from a producer.
-pub(crate) fn header(stamp: ProducerStamp, records: u32, at: u64) -> BatchHeader {
+pub(crate) fn header(producer: ProducerSequence, records: u32, at: u64) -> BatchHeader {
     let limits = Limits::default();
     let mut set = RecordSetBuilder::with_capacity(&limits, 1, 8);
     set.push(Timestamp::from_millis(THEN), Encoding::Text, None, Some(b"v"), [].into_iter()).unwrap();
     let mut builder = BatchBuilder::with_capacity(8);
     builder.push(&set.finish());
-    let header = builder.finish_for(stamp).sequence(offset(at), LeaderEpoch::ZERO).unwrap().header;
+    let header = builder.finish_for(producer).sequence(offset(at), LeaderEpoch::ZERO).unwrap().header;
     BatchHeader { last_offset_delta: records.cast_signed() - 1, record_count: records.cast_signed(), ..header }
 }
 
@@ -48,14 +48,15 @@ fn producers() -> ProducerState {
 }
 
 fn check(producers: &ProducerState, id: i64, epoch: i16, sequence: i32, records: u32) -> DuplicateCheck {
-    producers.plan().check(stamp(id, epoch, sequence), records)
+    producers.plan().check(producer_at(id, epoch, sequence), records)
 }
 
 /// The state after producer 7 has written the batches 0–1, 2–3, … up to `batches`, from offset 100 on.
 fn after(batches: u32) -> ProducerState {
     let mut producers = producers();
     for n in 0..batches {
-        producers.note(&header(stamp(7, 3, (2 * n).cast_signed()), 2, 100 + 2 * u64::from(n)), HistoryCoverage::Whole);
+        producers
+            .note(&header(producer_at(7, 3, (2 * n).cast_signed()), 2, 100 + 2 * u64::from(n)), HistoryCoverage::Whole);
     }
     producers
 }
@@ -66,7 +67,7 @@ fn after(batches: u32) -> ProducerState {
 #[test]
 fn sequences_are_checked() {
     let known = after(8);
-    for (epoch, sequence, records, verdict) in [
+    for (epoch, sequence, records, outcome) in [
         (3, 16, 1, DuplicateCheck::New),
         (3, 14, 2, DuplicateCheck::Written { offset: offset(114) }),
         (3, 6, 2, DuplicateCheck::Written { offset: offset(106) }),
@@ -82,7 +83,7 @@ fn sequences_are_checked() {
         (4, 16, 1, DuplicateCheck::Gap { expected: 0 }),
         (i16::MAX, 0, 1, DuplicateCheck::New),
     ] {
-        assert_eq!(check(&known, 7, epoch, sequence, records), verdict, "epoch {epoch}, {records} from {sequence}");
+        assert_eq!(check(&known, 7, epoch, sequence, records), outcome, "epoch {epoch}, {records} from {sequence}");
     }
     assert_eq!((check(&known, 8, 0, 0, 1), check(&known, 8, 0, 5, 1)), (DuplicateCheck::New, DuplicateCheck::Unknown));
 }
@@ -91,10 +92,10 @@ fn sequences_are_checked() {
 #[test]
 fn sequences_before_the_first_are_not_written() {
     let mut known = producers();
-    known.note(&header(stamp(7, 0, 10), 2, 0), HistoryCoverage::Whole);
+    known.note(&header(producer_at(7, 0, 10), 2, 0), HistoryCoverage::Whole);
     assert_eq!(check(&known, 7, 0, 8, 2), DuplicateCheck::Gap { expected: 12 });
     let mut known = producers();
-    known.note(&header(stamp(7, 0, 10), 2, 0), HistoryCoverage::Unknown);
+    known.note(&header(producer_at(7, 0, 10), 2, 0), HistoryCoverage::Unknown);
     assert_eq!(check(&known, 7, 0, 8, 2), DuplicateCheck::Forgotten { below: offset(2) });
 }
 
@@ -103,9 +104,9 @@ fn sequences_before_the_first_are_not_written() {
 fn sequences_wrap() {
     let mut known = producers();
     let first = i32::MAX - 4;
-    known.note(&header(stamp(7, 0, first), 3, 0), HistoryCoverage::Whole);
-    known.note(&header(stamp(7, 0, i32::MAX - 1), 4, 3), HistoryCoverage::Whole);
-    for (sequence, records, verdict) in [
+    known.note(&header(producer_at(7, 0, first), 3, 0), HistoryCoverage::Whole);
+    known.note(&header(producer_at(7, 0, i32::MAX - 1), 4, 3), HistoryCoverage::Whole);
+    for (sequence, records, outcome) in [
         (2, 1, DuplicateCheck::New),
         (first, 3, DuplicateCheck::Written { offset: offset(0) }),
         (i32::MAX - 1, 4, DuplicateCheck::Written { offset: offset(3) }),
@@ -115,7 +116,7 @@ fn sequences_wrap() {
         (first - 2, 2, DuplicateCheck::Gap { expected: 2 }),
         (5, 1, DuplicateCheck::Gap { expected: 2 }),
     ] {
-        assert_eq!(check(&known, 7, 0, sequence, records), verdict, "{records} from {sequence}");
+        assert_eq!(check(&known, 7, 0, sequence, records), outcome, "{records} from {sequence}");
     }
 }
 
@@ -124,17 +125,17 @@ fn sequences_wrap() {
 fn planned_batches_are_considered() {
     let known = after(1);
     let mut plan = known.plan();
-    assert_eq!(plan.check(stamp(7, 3, 4), 1), DuplicateCheck::Gap { expected: 2 });
-    plan.write(stamp(7, 3, 2), 2, offset(200));
-    assert_eq!(plan.check(stamp(7, 3, 4), 1), DuplicateCheck::New);
-    assert_eq!(plan.check(stamp(7, 3, 2), 2), DuplicateCheck::Written { offset: offset(200) });
-    plan.write(stamp(7, 4, 0), 1, offset(202));
-    assert_eq!(plan.check(stamp(7, 3, 4), 1), DuplicateCheck::Fenced { current: 4 });
-    let key = stamp(IDEMPOTENCY_KEY_IDS | 9, 0, 77);
+    assert_eq!(plan.check(producer_at(7, 3, 4), 1), DuplicateCheck::Gap { expected: 2 });
+    plan.write(producer_at(7, 3, 2), 2, offset(200));
+    assert_eq!(plan.check(producer_at(7, 3, 4), 1), DuplicateCheck::New);
+    assert_eq!(plan.check(producer_at(7, 3, 2), 2), DuplicateCheck::Written { offset: offset(200) });
+    plan.write(producer_at(7, 4, 0), 1, offset(202));
+    assert_eq!(plan.check(producer_at(7, 3, 4), 1), DuplicateCheck::Fenced { current: 4 });
+    let key = producer_at(IDEMPOTENCY_KEY_IDS | 9, 0, 77);
     assert_eq!(plan.check(key, 3), DuplicateCheck::New);
     plan.write(key, 3, offset(300));
     assert_eq!(plan.check(key, 3), DuplicateCheck::Written { offset: offset(300) });
-    assert_eq!(plan.check(ProducerStamp { sequence: 78, ..key }, 3), DuplicateCheck::Reused);
+    assert_eq!(plan.check(ProducerSequence { sequence: 78, ..key }, 3), DuplicateCheck::Reused);
     assert_eq!(check(&known, 7, 3, 2, 2), DuplicateCheck::New, "nothing of it was noted");
 }
 
@@ -143,12 +144,12 @@ fn planned_batches_are_considered() {
 #[test]
 fn inactive_producers_expire() {
     let mut known = after(1);
-    known.note(&header(stamp(IDEMPOTENCY_KEY_IDS | 1, 0, 5), 1, 200), HistoryCoverage::Whole);
+    known.note(&header(producer_at(IDEMPOTENCY_KEY_IDS | 1, 0, 5), 1, 200), HistoryCoverage::Whole);
     known.advance(after_ms(RULES.window_ms - 1), DAY);
     assert_eq!(check(&known, IDEMPOTENCY_KEY_IDS | 1, 0, 5, 1), DuplicateCheck::Written { offset: offset(200) });
     known.advance(after_ms(RULES.window_ms), DAY);
     assert_eq!(check(&known, IDEMPOTENCY_KEY_IDS | 1, 0, 5, 1), DuplicateCheck::New);
-    known.note(&header(stamp(7, 3, 2), 2, 300), HistoryCoverage::Whole);
+    known.note(&header(producer_at(7, 3, 2), 2, 300), HistoryCoverage::Whole);
     known.advance(after_ms(DAY + 1), DAY);
     assert_eq!(check(&known, 7, 3, 4, 1), DuplicateCheck::New);
     assert_eq!(check(&known, 7, 3, 6, 1), DuplicateCheck::Gap { expected: 4 });
@@ -162,7 +163,7 @@ fn inactive_producers_expire() {
 #[test]
 fn producers_are_bounded() {
     let mut known = producers();
-    let template = header(stamp(0, 0, 0), 1, 0);
+    let template = header(producer_at(0, 0, 0), 1, 0);
     for id in 0..i64::try_from(PRODUCERS_MAX).unwrap() + 10 {
         known.advance(after_ms(id), DAY);
         known.note(&BatchHeader { producer_id: id, ..template }, HistoryCoverage::Whole);
@@ -177,7 +178,7 @@ fn producers_are_bounded() {
 #[test]
 fn the_latest_entries_stay() {
     let mut known = producers();
-    let template = header(stamp(0, 0, 0), 1, 0);
+    let template = header(producer_at(0, 0, 0), 1, 0);
     let note = |known: &mut ProducerState, id| {
         known.note(&BatchHeader { producer_id: id, ..template }, HistoryCoverage::Whole)
     };
@@ -207,13 +208,13 @@ fn a_jump_of_the_wall_clock_expires_nothing() {
     for jump in [-NOW, -DAY, -1_001, 0, 1_001, DAY, 365 * DAY] {
         let at = |ms| jumped(jump, after_ms(ms));
         let mut known = after(1);
-        known.note(&header(stamp(IDEMPOTENCY_KEY_IDS | 1, 0, 5), 1, 200), HistoryCoverage::Whole);
+        known.note(&header(producer_at(IDEMPOTENCY_KEY_IDS | 1, 0, 5), 1, 200), HistoryCoverage::Whole);
         known.advance(after_ms(window - 10), DAY);
         known.advance(at(window - 5), DAY);
         let mut started = state_file::decode(&state_file::encode(&known), RULES, at(window - 4)).unwrap();
         for known in [&mut known, &mut started] {
             known.advance(at(window - 1), DAY);
-            assert_eq!((is_known(known), known.keys().held_ms()), ((true, true), window), "{jump}");
+            assert_eq!((is_known(known), known.keys().remembered_ms()), ((true, true), window), "{jump}");
             known.advance(at(window), DAY);
             assert_eq!(is_known(known), (true, false), "{jump}");
             known.advance(at(DAY), DAY);
@@ -229,17 +230,17 @@ fn entries_from_a_clock_that_was_ahead_expire() {
     let ahead = jumped(365 * DAY, after_ms(0));
     let mut known = ProducerState::new(IdempotencyConfig { entries_max: 1, ..RULES }, ahead);
     for n in 0..2 {
-        known.note(&header(stamp(IDEMPOTENCY_KEY_IDS | n, 0, 5), 1, 200), HistoryCoverage::Whole);
+        known.note(&header(producer_at(IDEMPOTENCY_KEY_IDS | n, 0, 5), 1, 200), HistoryCoverage::Whole);
     }
-    known.note(&header(stamp(7, 0, 0), 1, 300), HistoryCoverage::Whole);
+    known.note(&header(producer_at(7, 0, 0), 1, 300), HistoryCoverage::Whole);
     let mut started = state_file::decode(&state_file::encode(&known), RULES, after_ms(0)).unwrap();
     started.advance(after_ms(RULES.window_ms), DAY);
-    assert_eq!((started.counts(), started.keys().held_ms()), ((1, 0), RULES.window_ms));
+    assert_eq!((started.counts(), started.keys().remembered_ms()), ((1, 0), RULES.window_ms));
     started.advance(after_ms(DAY), DAY);
     assert_eq!(check(&started, 7, 0, 5, 1), DuplicateCheck::Unknown);
 }
 
-/// The state can be limited to any size. The oldest entries are removed, `held_ms` gets shorter, and producers and keys
+/// The state can be limited to any size. The oldest entries are removed, `remembered_ms` gets shorter, and producers and keys
 /// each keep up to half of the size.
 #[test]
 fn memory_is_bounded() {
@@ -257,10 +258,10 @@ fn memory_is_bounded() {
         for n in 0..keys.max(producers_before) {
             known.advance(after_ms(n), DAY);
             if n < keys {
-                known.note(&header(stamp(IDEMPOTENCY_KEY_IDS | n, 0, 5), 1, 200), HistoryCoverage::Whole);
+                known.note(&header(producer_at(IDEMPOTENCY_KEY_IDS | n, 0, 5), 1, 200), HistoryCoverage::Whole);
             }
             if n < producers_before {
-                known.note(&header(stamp(n, 0, 0), 1, 300), HistoryCoverage::Whole);
+                known.note(&header(producer_at(n, 0, 0), 1, 300), HistoryCoverage::Whole);
             }
         }
         known.keep_bytes(most);
@@ -270,7 +271,7 @@ fn memory_is_bounded() {
             left.1 == 0 || check(&known, IDEMPOTENCY_KEY_IDS | (keys - 1), 0, 5, 1) != DuplicateCheck::New,
             "the last stays"
         );
-        assert_eq!(known.keys().held_ms() < RULES.window_ms, i64::try_from(left.1).unwrap() < keys);
+        assert_eq!(known.keys().remembered_ms() < RULES.window_ms, i64::try_from(left.1).unwrap() < keys);
     }
 }
 
@@ -295,10 +296,10 @@ fn random_histories_are_checked_correctly() {
             let sequence = sequence_after(first, u32::try_from(at).unwrap());
             let epoch = if random.one_in(20) { epoch + 1 } else { epoch };
             let is_new_epoch = model.get(&id).is_some_and(|(known, ..)| *known != epoch);
-            let verdict = check(&known, id, epoch, sequence, records);
+            let outcome = check(&known, id, epoch, sequence, records);
             let length = offsets.len() as u64;
             let next = sequence_after(first, u32::try_from(length).unwrap());
-            match verdict {
+            match outcome {
                 DuplicateCheck::New if is_new_epoch => assert_eq!(sequence, 0),
                 DuplicateCheck::New => assert!(at == length || (offsets.is_empty() && sequence == 0), "seed {seed}"),
                 DuplicateCheck::Unknown => assert!(offsets.is_empty() && sequence != 0, "seed {seed}"),
@@ -317,11 +318,11 @@ fn random_histories_are_checked_correctly() {
                         "seed {seed}"
                     );
                 }
-                DuplicateCheck::Fenced { .. } | DuplicateCheck::Reused => panic!("seed {seed}: {verdict:?}"),
+                DuplicateCheck::Fenced { .. } | DuplicateCheck::Reused => panic!("seed {seed}: {outcome:?}"),
             }
-            let takes = verdict == DuplicateCheck::New || (verdict == DuplicateCheck::Unknown && random.one_in(2));
+            let takes = outcome == DuplicateCheck::New || (outcome == DuplicateCheck::Unknown && random.one_in(2));
             if takes {
-                let header = header(stamp(id, epoch, sequence), records, end);
+                let header = header(producer_at(id, epoch, sequence), records, end);
                 known.note(&header, HistoryCoverage::Whole);
                 headers.push(header);
                 let entry = if is_new_epoch || offsets.is_empty() {
@@ -351,7 +352,7 @@ fn random_histories_are_checked_correctly() {
 #[test]
 fn the_snapshot_is_kafkas() {
     let mut known = after(2);
-    known.note(&header(stamp(IDEMPOTENCY_KEY_IDS | 5, 0, 5), 1, 200), HistoryCoverage::Whole);
+    known.note(&header(producer_at(IDEMPOTENCY_KEY_IDS | 5, 0, 5), 1, 200), HistoryCoverage::Whole);
     let bytes = kafka_snapshot::encode(&known);
     let entry: Vec<u8> = [
         &7_i64.to_be_bytes()[..],
@@ -388,7 +389,7 @@ fn the_later_batch_counts() {
 #[test]
 fn damaged_files_are_ignored() {
     let mut known = after(7);
-    known.note(&header(stamp(IDEMPOTENCY_KEY_IDS | 5, 0, 5), 1, 200), HistoryCoverage::Whole);
+    known.note(&header(producer_at(IDEMPOTENCY_KEY_IDS | 5, 0, 5), 1, 200), HistoryCoverage::Whole);
     let kept = state_file::encode(&known);
     let snapshot = kafka_snapshot::encode(&known);
     let says = |is_kept: bool, bytes: &[u8]| {

@@ -273,7 +273,7 @@ impl LogReader {
             if segment.base >= upper || ranges.len() == RANGES_MAX {
                 break;
             }
-            let wanted = Wanted { start: next_offset, upper, room, at_least_one: ranges.is_empty() };
+            let wanted = RangeQuery { start: next_offset, upper, room, at_least_one: ranges.is_empty() };
             let successor = segments.get(at + 1).map(|next| next.base);
             let opened = match (mode, segment.if_open()) {
                 (_, Some(opened)) => opened,
@@ -337,7 +337,7 @@ impl LogReader {
     }
 }
 
-struct Wanted {
+struct RangeQuery {
     start: Offset,
     upper: Offset,
     room: u64,
@@ -345,7 +345,7 @@ struct Wanted {
 }
 
 /// The requested part of a segment, which may be empty; `None` if the read would have to wait for the disk.
-fn part_of(headers: &mut Headers<'_>, successor: Option<Offset>, wanted: &Wanted) -> Result<Option<Part>, Error> {
+fn part_of(headers: &mut Headers<'_>, successor: Option<Offset>, wanted: &RangeQuery) -> Result<Option<Part>, Error> {
     let Some(begin) = headers.find_start(wanted.start)? else { return Ok(None) };
     if begin == headers.end {
         return Ok(Some(Part { begin, end: begin, is_to_end: true, next_offset: wanted.start }));

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use tidegate_types::{BatchHeader, Offset, SequencedBatch};
 
-use super::arrivals::{Arrivals, SharedArrivals, Traces};
+use super::arrivals::{ArrivalHints, Arrivals, SharedArrivals};
 use super::cache::OpenSegment;
 use super::disk::Disk;
 use super::index::{IndexEntry, IndexRule, OffsetIndex};
@@ -195,7 +195,7 @@ impl ActiveSegment {
         if self.bytes() > 0 {
             let known = self.shared.arrivals.get();
             let max_timestamp = self.shared.max_timestamp();
-            let traces = Traces { known, modified, first_timestamp: self.first_timestamp, max_timestamp, before };
+            let traces = ArrivalHints { known, modified, first_timestamp: self.first_timestamp, max_timestamp, before };
             self.shared.arrivals.set(traces.arrivals(now));
         }
     }

@@ -2,9 +2,9 @@
 //! never from its timestamp, which the producer chooses.
 //!
 //! A log keeps the time of the first and the last append of each segment, and `segment-checkpoint` stores these times.
-//! If they are lost, they are estimated from the file's time ([`Traces`]). An estimate is never earlier than the known
-//! arrivals before it, so records live longer after a loss, never shorter. The only exception are a few seconds after a
-//! power cut, when the file's time may be old.
+//! If they are lost, they are estimated from the file's time ([`ArrivalHints`]). An estimate is never earlier than the
+//! known arrivals before it, so records live longer after a loss, never shorter. The only exception are a few seconds
+//! after a power cut, when the file's time may be old.
 //!
 //! Arrivals are wall-clock times, since they must outlive the process. The wall clock may jump; the monotonic clock
 //! shows by how much ([`LogClock`]). A jump never makes a segment older: after a jump forward, all arrivals move
@@ -84,7 +84,7 @@ impl SharedArrivals {
 
 /// The information from which unknown arrivals are estimated. All times are in ms.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Traces {
+pub(crate) struct ArrivalHints {
     /// The known arrivals, which may cover only the beginning of the segment.
     pub(crate) known: Arrivals,
     /// When the file was last changed. `None` if the system does not say.
@@ -96,7 +96,7 @@ pub(crate) struct Traces {
     pub(crate) before: i64,
 }
 
-impl Traces {
+impl ArrivalHints {
     /// The estimated arrivals. The file's time decides, but the last append is not earlier than any known time before
     /// it, and not earlier than the timestamps of its records: tools that unpack archives may set any file time.
     pub(crate) fn arrivals(self, now: i64) -> Arrivals {
@@ -190,7 +190,7 @@ mod tests {
         ] {
             let first_timestamp = Some(timestamps.0);
             let max_timestamp = timestamps.1;
-            let traces = Traces { known, modified, first_timestamp, max_timestamp, before };
+            let traces = ArrivalHints { known, modified, first_timestamp, max_timestamp, before };
             assert_eq!(traces.arrivals(NOW), Arrivals { first, last }, "{traces:?}");
         }
     }

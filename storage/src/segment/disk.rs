@@ -31,7 +31,7 @@ pub(crate) struct FreeSpaceGuard {
     root: PathBuf,
     kept: u64,
     /// Bytes that may be written before the free space is measured again.
-    unlooked: AtomicU64,
+    until_measure: AtomicU64,
     /// Whether records are refused because the disk is full.
     is_full: AtomicBool,
     /// If records are refused: the free bytes that are needed before they are accepted again.
@@ -44,18 +44,18 @@ pub(crate) struct FreeSpaceGuard {
 /// At most this fraction of the disk is reserved.
 const KEPT_PART: u64 = 16;
 /// Bytes that are written between two measurements. Other programs may write to the disk too.
-const LOOK_BYTES: u64 = 1 << 20;
+const MEASURE_BYTES: u64 = 1 << 20;
 /// The smallest free space in which a record fits.
 const SMALLEST_BYTES: u64 = 4 << 10;
 
 impl FreeSpaceGuard {
     /// Reserves `kept` bytes of the disk that has `root`, or a sixteenth of the disk if that is less.
     pub(crate) fn new(io: Arc<dyn Io>, root: &Path, kept: u64) -> Self {
-        let unlooked = AtomicU64::new(0);
+        let until_measure = AtomicU64::new(0);
         let wanted = AtomicU64::new(0);
         let is_full = AtomicBool::new(false);
         let is_refused_by_system = AtomicBool::new(false);
-        Self { io, root: root.to_owned(), kept, unlooked, is_full, wanted, is_refused_by_system }
+        Self { io, root: root.to_owned(), kept, until_measure, is_full, wanted, is_refused_by_system }
     }
 
     /// Takes space for `bytes` bytes of records.
@@ -84,7 +84,7 @@ impl FreeSpaceGuard {
         if found.total > 0 && self.left_of(found) / 2 < bytes {
             return Err(Error::io("add a file to the journal of", &self.root)(std::io::ErrorKind::StorageFull.into()));
         }
-        self.unlooked.store(0, Ordering::Relaxed);
+        self.until_measure.store(0, Ordering::Relaxed);
         Ok(())
     }
 
@@ -97,17 +97,17 @@ impl FreeSpaceGuard {
             return Ok(true);
         }
         let spend = |left: u64| left.checked_sub(bytes);
-        if self.unlooked.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend).is_ok() {
+        if self.until_measure.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend).is_ok() {
             return Ok(true);
         }
-        self.look(bytes)
+        self.measure(bytes)
     }
 
     /// Notes that the system has refused a write because the disk is full.
     pub(crate) fn was_full(&self) {
-        self.unlooked.store(0, Ordering::Relaxed);
+        self.until_measure.store(0, Ordering::Relaxed);
         let free = self.io.room(&self.root).map_or(0, |found| found.free);
-        self.wanted.store(free.saturating_add(LOOK_BYTES), Ordering::Relaxed);
+        self.wanted.store(free.saturating_add(MEASURE_BYTES), Ordering::Relaxed);
         self.is_refused_by_system.store(true, Ordering::Relaxed);
         self.note_full(true);
     }
@@ -136,7 +136,7 @@ impl FreeSpaceGuard {
         let found = self.io.room(&self.root).map_err(Error::io("read the free room of", &self.root))?;
         if found.total > 0 && self.left_of(found) < SMALLEST_BYTES {
             let kept = found.free.max(self.kept.min(found.total / KEPT_PART));
-            self.wanted.store(kept.saturating_add(LOOK_BYTES), Ordering::Relaxed);
+            self.wanted.store(kept.saturating_add(MEASURE_BYTES), Ordering::Relaxed);
             self.note_full(true);
         } else {
             self.note_room(found.free);
@@ -174,7 +174,7 @@ impl FreeSpaceGuard {
     }
 
     #[cold]
-    fn look(&self, bytes: u64) -> Result<bool, Error> {
+    fn measure(&self, bytes: u64) -> Result<bool, Error> {
         let found = self.io.room(&self.root).map_err(Error::io("read the free room of", &self.root))?;
         if found.total == 0 {
             // This file system does not report its size.
@@ -182,13 +182,14 @@ impl FreeSpaceGuard {
         }
         let left = self.left_of(found);
         if left < bytes {
-            self.wanted.store((found.free - left).saturating_add(bytes).saturating_add(LOOK_BYTES), Ordering::Relaxed);
-            self.unlooked.store(0, Ordering::Relaxed);
+            self.wanted
+                .store((found.free - left).saturating_add(bytes).saturating_add(MEASURE_BYTES), Ordering::Relaxed);
+            self.until_measure.store(0, Ordering::Relaxed);
             return Ok(false);
         }
         self.note_room(found.free);
         // Only half of the free space, because writers on other threads may measure at the same time.
-        self.unlooked.store(((left - bytes) / 2).min(LOOK_BYTES), Ordering::Relaxed);
+        self.until_measure.store(((left - bytes) / 2).min(MEASURE_BYTES), Ordering::Relaxed);
         Ok(true)
     }
 }
@@ -258,6 +259,6 @@ mod tests {
         room.take(1).unwrap();
         capacity(1);
         let taken = std::iter::repeat_with(|| room.take(1 << 10)).take_while(Result::is_ok).count() as u64;
-        assert_eq!(taken << 10, LOOK_BYTES);
+        assert_eq!(taken << 10, MEASURE_BYTES);
     }
 }

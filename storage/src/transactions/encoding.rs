@@ -10,7 +10,7 @@
 use bytes::{Buf, BufMut};
 use tidegate_types::{Offset, ProducerEpoch, Timestamp};
 
-use super::{Change, IndexSum, Open, OpenTransaction, StableEnds, Transactions};
+use super::{Change, Open, OpenTransaction, StableEnds, Transactions, TxnIndexChecksum};
 
 impl Transactions {
     /// About the number of bytes that [`Transactions::encode`] appends.
@@ -86,6 +86,6 @@ fn change(rest: &mut &[u8]) -> Option<Change> {
     Some(Change { from: offset(rest)?, limits: StableEnds { last_stable: offset(rest)?, records_end: offset(rest)? } })
 }
 
-fn index(rest: &mut &[u8]) -> Option<(Offset, IndexSum)> {
-    Some((offset(rest)?, IndexSum { bytes: rest.try_get_u64().ok()?, crc: rest.try_get_u32().ok()? }))
+fn index(rest: &mut &[u8]) -> Option<(Offset, TxnIndexChecksum)> {
+    Some((offset(rest)?, TxnIndexChecksum { bytes: rest.try_get_u64().ok()?, crc: rest.try_get_u32().ok()? }))
 }

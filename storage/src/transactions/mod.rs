@@ -73,7 +73,7 @@ struct Open {
 
 /// Describes the first entries of a `.txnindex`, which has no checksum of its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct IndexSum {
+pub(crate) struct TxnIndexChecksum {
     pub(crate) bytes: u64,
     pub(crate) crc: u32,
 }
@@ -97,7 +97,7 @@ pub(crate) struct Transactions {
     changes: VecDeque<Change>,
     pub(crate) aborted: AbortedList,
     /// The indexes that hold `aborted`, by the base offsets of their segments.
-    pub(crate) indexes: BTreeMap<Offset, IndexSum>,
+    pub(crate) indexes: BTreeMap<Offset, TxnIndexChecksum>,
     /// How often the state was replaced. Offsets may have got other batches then.
     pub(crate) generation: u64,
 }

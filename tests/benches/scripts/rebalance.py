@@ -60,8 +60,8 @@ def measure(name, words=None):
         result = json.load(bench.stdout)
 
     produce = result["produce"]
-    if result["integrity"]["verdict"] != "equal" or produce["errors"]:
-        raise SystemExit(f"{name}: {result['integrity']['verdict']} {produce['errors']}")
+    if result["integrity"]["status"] != "equal" or produce["errors"]:
+        raise SystemExit(f"{name}: {result['integrity']['status']} {produce['errors']}")
     latency = {share: microseconds / 1_000 for share, microseconds in produce["latency_us"].items()}
     figures = ", ".join(f"{share} {latency[share]:.1f} ms" for share in ["p50", "p99", "max"])
     print(f"{name}: {figures}, {produce['records']} records read back{said}", flush=True)

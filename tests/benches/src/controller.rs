@@ -73,7 +73,7 @@ impl Controller {
                     partition_epoch: state.partition_epoch,
                     leaving: Vec::new(),
                     joining: vec![(node_id, self.since(node_id))],
-                    floor: None,
+                    epoch_start: None,
                 });
             }
         }

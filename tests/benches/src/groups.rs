@@ -71,33 +71,33 @@ async fn join(client: &Client, run: &str) -> anyhow::Result<()> {
 /// The time until each of 100 members has one partition: if all join at once, and if one joins 99 others.
 async fn rebalance(client: &Client, run: &str) -> anyhow::Result<()> {
     let group = format!("{run}-rebalance");
-    let shares = watch::Sender::new(vec![0; PARTITIONS as usize]);
+    let per_member = watch::Sender::new(vec![0; PARTITIONS as usize]);
     let start = |number: usize| {
         let mut member = client.group_consumer(&group).topic(TOPIC).from_earliest().build();
-        let shares = shares.clone();
+        let per_member = per_member.clone();
         let (stop, mut stopped) = oneshot::channel::<()>();
         tokio::spawn(async move {
             while tokio::select! {
                 polled = member.poll(Duration::from_secs(25)) => polled.is_ok(),
                 _ = &mut stopped => false,
             } {
-                shares.send_modify(|shares| shares[number] = member.positions().len());
+                per_member.send_modify(|per_member| per_member[number] = member.positions().len());
             }
-            shares.send_modify(|shares| shares[number] = 0);
+            per_member.send_modify(|per_member| per_member[number] = 0);
             member.leave().await
         });
         stop
     };
-    let is_even = |shares: &Vec<usize>| shares.iter().all(|share| *share == 1);
+    let is_even = |per_member: &Vec<usize>| per_member.iter().all(|assigned| *assigned == 1);
     let begun = Instant::now();
-    let mut seen = shares.subscribe();
+    let mut seen = per_member.subscribe();
     let mut members: Vec<_> = (0..PARTITIONS as usize).map(start).collect();
     seen.wait_for(is_even).await?;
     println!("100 members join at once, until each has a partition: {} ms", begun.elapsed().as_millis());
     let mut times = Histogram::new(3)?;
     for _ in 0..20 {
         members.pop();
-        seen.wait_for(|shares| shares.contains(&2)).await?;
+        seen.wait_for(|per_member| per_member.contains(&2)).await?;
         let begun = Instant::now();
         members.push(start(members.len()));
         seen.wait_for(is_even).await?;

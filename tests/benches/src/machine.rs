@@ -25,7 +25,7 @@ pub(crate) struct Machine {
 
 impl Machine {
     /// Collects the facts, and measures `fdatasync` in `folder`.
-    pub(crate) fn look(folder: &Path) -> anyhow::Result<Self> {
+    pub(crate) fn detect(folder: &Path) -> anyhow::Result<Self> {
         let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
         let field = |text: &str, name: &str| {
             let line = text.lines().find(|line| line.starts_with(name));

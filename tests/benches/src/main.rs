@@ -120,7 +120,7 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let chosen: Vec<_> =
         workload::ALL.into_iter().filter(|id| arguments.only.is_empty() || arguments.only.contains(id)).collect();
     let command = std::env::args().skip(1).fold("bench".to_owned(), |text, argument| text + " " + &argument);
-    let machine = Machine::look(&folder)?;
+    let machine = Machine::detect(&folder)?;
     let mut report = Report {
         command,
         seconds: arguments.seconds,

@@ -43,15 +43,16 @@ impl Report {
         for row in &self.rows {
             for (n, result) in row.results.iter().enumerate() {
                 let (title, ratio, goal) = match n {
-                    0 => (row.title.as_str(), format!("**{:.2}**", row.ratio), self.verdict(row)),
+                    0 => (row.title.as_str(), format!("**{:.2}**", row.ratio), self.assessment(row)),
                     _ => ("", String::new(), String::new()),
                 };
                 let Cell { records_per_second, megabytes_per_second, p50_us, p99_us, server_cpu, .. } = result.median;
                 let rates = result.rounds.iter().map(|cell| cell.records_per_second);
                 let (least, most) =
                     rates.fold((f64::MAX, 0.0_f64), |(least, most), rate| (least.min(rate), most.max(rate)));
-                let mut cpu =
-                    server_cpu.map(|share| format!("{:.2} µs", share * 1e6 / records_per_second)).unwrap_or_default();
+                let mut cpu = server_cpu
+                    .map(|utilization| format!("{:.2} µs", utilization * 1e6 / records_per_second))
+                    .unwrap_or_default();
                 if matches!(row.goal, Goal::RangeRead { .. }) {
                     write!(cpu, ", {:.3} s a GB", cpu_per_gigabyte(&result.median))?;
                 }
@@ -80,7 +81,7 @@ impl Report {
         Ok(text)
     }
 
-    fn verdict(&self, row: &Outcome) -> String {
+    fn assessment(&self, row: &Outcome) -> String {
         let words = row.results.get(1).map(|limit| row.goal.words(&limit.median)).unwrap_or_default();
         format!("{words}: {}", if row.is_met { "met" } else { "**missed**" })
     }

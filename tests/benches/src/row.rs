@@ -126,7 +126,7 @@ impl Goal {
 
 /// CPU seconds of the server for 10⁹ bytes of values; NaN without a server.
 pub(crate) fn cpu_per_gigabyte(cell: &Cell) -> f64 {
-    cell.server_cpu.map_or(0.0, |share| share / (cell.megabytes_per_second / 1e3))
+    cell.server_cpu.map_or(0.0, |utilization| utilization / (cell.megabytes_per_second / 1e3))
 }
 
 fn median(mut figures: Vec<f64>) -> f64 {
@@ -176,9 +176,10 @@ mod tests {
         assert!(!either(700.0, 0.9).is_met(&node, &limit, 0.6));
         let bandwidth = |least| Goal::Bandwidth { least };
         assert!(bandwidth(600.0).is_met(&node, &limit, 0.6) && !bandwidth(601.0).is_met(&node, &limit, 0.6));
-        let busy = |cell: Cell, share| Cell { server_cpu: Some(share), ..cell };
-        let read =
-            |share| Goal::RangeRead { least: 0.6, cpu_times: 1.2 }.is_met(&busy(node, share), &busy(limit, 1.0), 0.6);
+        let busy = |cell: Cell, utilization| Cell { server_cpu: Some(utilization), ..cell };
+        let read = |utilization| {
+            Goal::RangeRead { least: 0.6, cpu_times: 1.2 }.is_met(&busy(node, utilization), &busy(limit, 1.0), 0.6)
+        };
         assert!(read(0.72) && !read(0.73));
     }
 

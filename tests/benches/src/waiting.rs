@@ -57,8 +57,8 @@ async fn long_polls(duration: Duration) -> anyhow::Result<Vec<Other>> {
     let before = cpu_seconds(node.id())?;
     let start = Instant::now();
     tokio::time::sleep(duration).await;
-    let share = (cpu_seconds(node.id())? - before) / start.elapsed().as_secs_f64();
-    let figure = format!("{:.2} % of a core, {} MiB resident", share * 100.0, resident_mib(node.id())?);
+    let utilization = (cpu_seconds(node.id())? - before) / start.elapsed().as_secs_f64();
+    let figure = format!("{:.2} % of a core, {} MiB resident", utilization * 100.0, resident_mib(node.id())?);
     Ok(vec![wake_up, Other { what: format!("{WAITING} waiting fetches"), figure, goal: "below 1 % of a core" }])
 }
 

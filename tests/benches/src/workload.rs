@@ -294,7 +294,7 @@ impl Batch {
     /// Records of `record_bytes`, together about [`BATCH_BYTES`].
     pub(crate) fn of(record_bytes: usize) -> anyhow::Result<Self> {
         let records = BATCH_BYTES / (record_bytes + 8);
-        Ok(Self { body: packed(records, record_bytes)?, records, record_bytes })
+        Ok(Self { body: encoded(records, record_bytes)?, records, record_bytes })
     }
 }
 
@@ -386,7 +386,7 @@ pub(crate) fn envelope(records: usize, bytes: usize) -> Vec<u8> {
     format!(r#"{{"records":[{}]}}"#, vec![record; records].join(",")).into_bytes()
 }
 
-fn packed(records: usize, bytes: usize) -> anyhow::Result<Bytes> {
+fn encoded(records: usize, bytes: usize) -> anyhow::Result<Bytes> {
     let record = NewRecord::text(filler(bytes)).timestamp(1_763_709_600_000);
     Ok(batch::encode(&vec![record; records], Codec::None)?)
 }
@@ -424,6 +424,6 @@ mod tests {
             (envelope["records"].as_array().unwrap().len(), envelope["records"][0]["value"].to_string().len()),
             (3, KIB)
         );
-        assert!(packed(BATCH_BYTES / (KIB + 8), KIB).unwrap().len().abs_diff(BATCH_BYTES) < 2 * KIB);
+        assert!(encoded(BATCH_BYTES / (KIB + 8), KIB).unwrap().len().abs_diff(BATCH_BYTES) < 2 * KIB);
     }
 }

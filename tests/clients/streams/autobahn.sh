@@ -41,8 +41,8 @@ cases = json.loads(pathlib.Path(report, "index.json").read_text()).get("tidegate
 print(f"{len(cases)} of {CASES} cases")
 passed = len(cases) == CASES
 for title, field in (("behaviour", "behavior"), ("close", "behaviorClose")):
-    for verdict, count in collections.Counter(case[field] for case in cases.values()).most_common():
-        print(f"{title}: {count} {verdict}", *(name for name, case in cases.items() if case[field] == verdict != "OK"))
-        passed &= verdict in ("OK", "NON-STRICT", "INFORMATIONAL")
+    for outcome, count in collections.Counter(case[field] for case in cases.values()).most_common():
+        print(f"{title}: {count} {outcome}", *(name for name, case in cases.items() if case[field] == outcome != "OK"))
+        passed &= outcome in ("OK", "NON-STRICT", "INFORMATIONAL")
 sys.exit(0 if passed else 1)
 END

@@ -115,12 +115,12 @@ def xxh32(data, seed=0):
     rotate = lambda value, bits: (value << bits | value >> 32 - bits) & mask
     position = 0
     if len(data) >= 16:
-        lanes = [(seed + p1 + p2) & mask, (seed + p2) & mask, seed, (seed - p1) & mask]
+        accumulators = [(seed + p1 + p2) & mask, (seed + p2) & mask, seed, (seed - p1) & mask]
         while position + 16 <= len(data):
-            for lane in range(4):
-                lanes[lane] = rotate((lanes[lane] + word(position) * p2) & mask, 13) * p1 & mask
+            for acc in range(4):
+                accumulators[acc] = rotate((accumulators[acc] + word(position) * p2) & mask, 13) * p1 & mask
                 position += 4
-        value = sum(rotate(lane, bits) for lane, bits in zip(lanes, (1, 7, 12, 18))) & mask
+        value = sum(rotate(acc, bits) for acc, bits in zip(accumulators, (1, 7, 12, 18))) & mask
     else:
         value = (seed + p5) & mask
     value = (value + len(data)) & mask

@@ -140,9 +140,9 @@ impl Bank {
     fn suffer(&mut self, plan: Plan, transfers: &[Transfer], senders: &Receiver<usize>) -> anyhow::Result<()> {
         (0..WORKERS).try_for_each(|place| self.start_worker(place, place))?;
         for kill in 0..plan.worker_kills {
-            let share = |all: usize| all * kill / plan.worker_kills..all * (kill + 1) / plan.worker_kills;
-            let part = &transfers[share(transfers.len())];
-            let kills_node = !share(plan.node_kills).is_empty();
+            let portion = |all: usize| all * kill / plan.worker_kills..all * (kill + 1) / plan.worker_kills;
+            let part = &transfers[portion(transfers.len())];
+            let kills_node = !portion(plan.node_kills).is_empty();
             if kills_node {
                 self.nodes.start_all()?;
                 self.nodes.at.call(1, "POST", "/v1/leader-elections", &json!({"kind": "preferred"}))?;
@@ -227,7 +227,7 @@ impl Bank {
     fn wait_for_lag(&mut self, most: usize) -> anyhow::Result<()> {
         self.nodes.until(&format!("at most {most} transfers are left"), || {
             sleep(LAG_PAUSE);
-            let lag = self.nodes.at.look(any_node(&mut self.random), "/v1/groups/bank/lag")?;
+            let lag = self.nodes.at.probe(any_node(&mut self.random), "/v1/groups/bank/lag")?;
             let is_known = lag["partitions"].as_array()?.iter().all(|partition| partition["lag_records"].is_u64());
             (is_known && lag["records"].as_u64()? <= most as u64).then_some(())
         })

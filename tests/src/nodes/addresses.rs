@@ -93,7 +93,7 @@ impl Addresses {
     }
 
     /// The body of a `GET` that succeeds within a second.
-    pub fn look(self, node: u8, target: &str) -> Option<Value> {
+    pub fn probe(self, node: u8, target: &str) -> Option<Value> {
         let answer = self.call_within(Duration::from_secs(1), node, "GET", target, &Value::Null).ok()?;
         (answer.status == 200).then(|| answer.json())
     }

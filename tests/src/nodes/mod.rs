@@ -36,19 +36,19 @@ pub struct Nodes {
 }
 
 impl Nodes {
-    /// A cluster that the nodes 1 to `founders` are configured to found. None of them runs yet.
-    pub fn new(founders: u8) -> anyhow::Result<Self> {
+    /// A cluster that the nodes 1 to `initial_voters` are configured to found. None of them runs yet.
+    pub fn new(initial_voters: u8) -> anyhow::Result<Self> {
         let at = Addresses::new();
         let root = tempfile::tempdir()?;
         let mut nodes = Self { at, root, configs: BTreeMap::new(), children: BTreeMap::new(), links: None };
-        let voters = (1..=founders).map(|node| format!("{node}@{}", at.peer(node))).collect::<Vec<_>>().join(",");
-        (1..=founders).for_each(|node| _ = nodes.set(node, "controller.quorum.voters", &voters));
+        let voters = (1..=initial_voters).map(|node| format!("{node}@{}", at.peer(node))).collect::<Vec<_>>().join(",");
+        (1..=initial_voters).for_each(|node| _ = nodes.set(node, "controller.quorum.voters", &voters));
         Ok(nodes)
     }
 
     /// A healthy cluster of this number of nodes.
-    pub fn running(founders: u8) -> anyhow::Result<Self> {
-        let mut nodes = Self::new(founders)?;
+    pub fn running(initial_voters: u8) -> anyhow::Result<Self> {
+        let mut nodes = Self::new(initial_voters)?;
         nodes.start_all()?;
         Ok(nodes)
     }
@@ -166,7 +166,7 @@ impl Nodes {
         // Each node that starts writes a key. Before it is ready, it deletes that key if the cluster has taken another
         // one.
         for node in &ids {
-            self.until("the node is ready", || self.at.look(*node, "/readyz"))?;
+            self.until("the node is ready", || self.at.probe(*node, "/readyz"))?;
         }
         let read =
             |node: &u8| fs::read_to_string(self.data(*node).join("admin.token")).ok().filter(|key| key.ends_with('\n'));
@@ -217,7 +217,7 @@ impl Nodes {
     pub fn refuses_to_start(&mut self, node: u8) -> anyhow::Result<bool> {
         let mut child = self.children.remove(&node).context("the node is not running")?;
         let has_ended = self.until(&format!("node {node} is ready or ends"), || {
-            child.try_wait().ok().flatten().map(|_| true).or_else(|| self.at.look(node, "/readyz").map(|_| false))
+            child.try_wait().ok().flatten().map(|_| true).or_else(|| self.at.probe(node, "/readyz").map(|_| false))
         });
         self.children.insert(node, child);
         if has_ended? { self.ended(node).map(|_| true) } else { Ok(false) }
@@ -286,16 +286,16 @@ impl Nodes {
         self.until(&format!("node {node} logs '{words}'"), || self.log(node).contains(words).then_some(()))
     }
 
-    /// Waits until `look` finds something. The error has the ends of all logs.
-    pub fn until<T>(&self, what: &str, look: impl FnMut() -> Option<T>) -> anyhow::Result<T> {
-        if let Some(found) = poll(CLUSTER_TIMEOUT, look) {
+    /// Waits until `probe` finds something. The error has the ends of all logs.
+    pub fn until<T>(&self, what: &str, probe: impl FnMut() -> Option<T>) -> anyhow::Result<T> {
+        if let Some(found) = poll(CLUSTER_TIMEOUT, probe) {
             return Ok(found);
         }
 
         let end = |node: &u8| {
             let log = self.log(*node);
             let lines: Vec<_> = log.lines().collect();
-            let cluster = self.at.look(*node, "/v1/cluster").map(|seen| seen.to_string());
+            let cluster = self.at.probe(*node, "/v1/cluster").map(|seen| seen.to_string());
             let last_lines = lines[lines.len().saturating_sub(25)..].join("\n");
             format!("node {node}: {cluster:?}\n{}\n{last_lines}\n", self.at.raft_metrics(*node).join(", "))
         };
@@ -304,7 +304,9 @@ impl Nodes {
 
     /// Waits until a node's answer to a `GET` is as meant, and returns it.
     pub fn shows(&self, node: u8, target: &str, is_meant: impl Fn(&Value) -> bool) -> anyhow::Result<Value> {
-        self.until(&format!("node {node} shows the expected {target}"), || self.at.look(node, target).filter(&is_meant))
+        self.until(&format!("node {node} shows the expected {target}"), || {
+            self.at.probe(node, target).filter(&is_meant)
+        })
     }
 
     /// Waits until all running nodes are online, see the same controller, and know of no partition with a missing
@@ -324,7 +326,7 @@ impl Nodes {
             let mut seen = self
                 .children
                 .keys()
-                .map(|node| self.at.look(*node, "/v1/cluster").filter(is_healthy)?["controller"].as_u64());
+                .map(|node| self.at.probe(*node, "/v1/cluster").filter(is_healthy)?["controller"].as_u64());
             let controller = seen.next()??;
             seen.all(|other| other == Some(controller)).then(|| u8::try_from(controller).ok())?
         })
@@ -336,7 +338,7 @@ impl Nodes {
             let seen = self
                 .children
                 .keys()
-                .map(|node| self.at.look(*node, "/v1/cluster/quorum"))
+                .map(|node| self.at.probe(*node, "/v1/cluster/quorum"))
                 .collect::<Option<Vec<_>>>()?;
             seen.iter().all(|one| one["metadata_version"] == seen[0]["metadata_version"]).then_some(seen)
         })?;

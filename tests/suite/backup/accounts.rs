@@ -160,7 +160,7 @@ fn restores_that_would_let_strangers_in_are_refused() {
 /// Lists are filtered by rights, so a backup by a user with few rights lacks groups. It says so, and so does its
 /// restore.
 #[test]
-fn missing_rights_are_named() {
+fn missing_permissions_are_named() {
     let (node, _) = source();
     let user = node.admin.user("cron", &["allow describe cluster", "allow read topic *"]).unwrap();
     let vault = Vault::new();

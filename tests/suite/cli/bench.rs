@@ -73,11 +73,11 @@ fn a_result_has_stable_names() {
     let rest = [
         "bench",
         "client_cpu_seconds",
-        "client_cpu_share",
+        "client_cpu_usage",
         "integrity.algorithm",
         "integrity.partitions",
         "integrity.records",
-        "integrity.verdict",
+        "integrity.status",
         "server",
         "settings.acks",
         "settings.codec",
@@ -132,14 +132,14 @@ fn every_format_is_compared() {
     ] {
         let result = good(&node, &format!("produce --records {records} --connections 3 {arguments}"));
         let integrity =
-            (&result["integrity"]["verdict"], &result["integrity"]["records"], &result["produce"]["records"]);
+            (&result["integrity"]["status"], &result["integrity"]["records"], &result["produce"]["records"]);
         assert_eq!(integrity, (&"equal".into(), &records.into(), &records.into()), "{arguments}: {result}");
         assert_eq!(result["produce"]["errors"], serde_json::json!({}));
     }
     for arguments in ["--form ndjson", "--acks none", "--no-verify"] {
         let result = good(&node, &format!("produce --records 200 {arguments}"));
         assert_eq!(
-            (&result["integrity"]["verdict"], &result["produce"]["records"]),
+            (&result["integrity"]["status"], &result["produce"]["records"]),
             (&"not-checked".into(), &200.into()),
             "{arguments}"
         );
@@ -159,7 +159,7 @@ fn every_bench_reports_counts() {
         let has_all = |consumed: &serde_json::Value| consumed["consume"]["records"].as_u64() >= Some(2000);
         let consumed = ["200ms", "2s", "20s"].into_iter().map(consume).find(has_all).unwrap();
         assert_eq!(
-            (&consumed["integrity"]["verdict"], consumed["produce"].is_null()),
+            (&consumed["integrity"]["status"], consumed["produce"].is_null()),
             (&"equal".into(), true),
             "{consumed}"
         );
@@ -172,7 +172,7 @@ fn every_bench_reports_counts() {
             "{end_to_end}"
         );
         assert_eq!(
-            (&end_to_end["produce"]["records"], &end_to_end["integrity"]["verdict"]),
+            (&end_to_end["produce"]["records"], &end_to_end["integrity"]["status"]),
             (&400.into(), &"equal".into())
         );
 
@@ -181,7 +181,7 @@ fn every_bench_reports_counts() {
             mixed["produce"]["records"].as_u64() > Some(0) && mixed["consume"]["records"].as_u64() > Some(0),
             "{mixed}"
         );
-        assert_eq!(mixed["integrity"]["verdict"], "equal");
+        assert_eq!(mixed["integrity"]["status"], "equal");
     }
     assert_eq!(topics(&node), [""; 0]);
 }
@@ -214,7 +214,7 @@ fn an_altered_record_is_found() {
     let node = Process::start(data.path()).unwrap();
     for form in ["json", "batches"] {
         let (code, result, err) = verify(&node, &topic, &file, form);
-        assert_eq!((code, &result["integrity"]["verdict"]), (Some(0), &"equal".into()), "{err}");
+        assert_eq!((code, &result["integrity"]["status"]), (Some(0), &"equal".into()), "{err}");
     }
     // The same records at the same offsets, except for one.
     let path = format!("/v1/topics/{topic}/partitions/0/records?offset=0&max_records=300");
@@ -235,12 +235,12 @@ fn an_altered_record_is_found() {
     };
     produce(&node, &records[..200]);
     let (code, altered, err) = verify(&node, &topic, &file, "json");
-    assert_eq!((code, &altered["integrity"]["verdict"]), (Some(1), &"different".into()), "records are missing");
+    assert_eq!((code, &altered["integrity"]["status"]), (Some(1), &"different".into()), "records are missing");
     assert!(json(&err)["detail"].as_str().unwrap().contains("200 of them can be read"), "{err}");
     produce(&node, &records[200..]);
     for form in ["json", "batches"] {
         let (code, altered, err) = verify(&node, &topic, &file, form);
-        assert_eq!((code, &altered["integrity"]["verdict"]), (Some(1), &"different".into()), "one record is another");
+        assert_eq!((code, &altered["integrity"]["status"]), (Some(1), &"different".into()), "one record is another");
         assert!(json(&err)["detail"].as_str().unwrap().contains("not those that were acknowledged"), "{err}");
         assert_eq!(
             altered["integrity"]["partitions"], result["integrity"]["partitions"],
@@ -279,7 +279,7 @@ fn the_node_disappears() {
             result["ended_early"].as_str().is_some_and(|why| why.contains("no server answers")),
             "{what}: {result}"
         );
-        assert_eq!(result["integrity"]["verdict"], "not-checked", "{what}");
+        assert_eq!(result["integrity"]["status"], "not-checked", "{what}");
         assert!(err.contains("was not deleted") && !err.contains("panicked"), "{what}: {err}");
     }
 }

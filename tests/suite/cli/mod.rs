@@ -320,13 +320,12 @@ fn contexts_provide_addresses() {
 fn the_doctor() {
     let (data, node) = node();
     let person = Person::new(Some(node.url()));
-    let verdicts = |checks: &Value| {
-        let one = |check: &Value| {
-            (check["check"].as_str().unwrap().to_owned(), check["verdict"].as_str().unwrap().to_owned())
-        };
+    let statuses = |checks: &Value| {
+        let one =
+            |check: &Value| (check["check"].as_str().unwrap().to_owned(), check["status"].as_str().unwrap().to_owned());
         checks.as_array().unwrap().iter().map(one).collect::<std::collections::BTreeMap<_, _>>()
     };
-    let found = verdicts(&person.json(&["doctor", "--data-dir", data.path().to_str().unwrap()]));
+    let found = statuses(&person.json(&["doctor", "--data-dir", data.path().to_str().unwrap()]));
     for check in ["reachable", "ready", "clock", "version", "cluster", "kafka"] {
         assert_eq!(found[check], "ok", "{found:?}");
     }

@@ -256,7 +256,7 @@ async fn an_unreachable_node() {
     assert!(next(&mut err).starts_with("2 records in "));
     assert_eq!(child.wait().unwrap().code(), Some(0));
 
-    let (mut child, mut stdin, mut out, mut err) = start(&["--try-for", "3s"]);
+    let (mut child, mut stdin, mut out, mut err) = start(&["--retry-for", "3s"]);
     stdin.write_all(b"c\n").unwrap();
     assert!(next(&mut out).contains("\"offset\":2"));
     proxy.set_gone(true).await.unwrap();

@@ -71,5 +71,5 @@ fn a_worker_stops_without_its_reader() {
     worker.args(["queue", "work", "q", "--until-idle", "5s", "--", "echo"]).stdout(writer).status().unwrap();
 
     let status = caller.must("GET", "/v1/queues/q", &Value::Null).unwrap()["status"].take();
-    assert_eq!([&status["dead"], &status["dying"], &status["leased"]], [0, 0, 0], "{status}");
+    assert_eq!([&status["dead"], &status["dead_lettering"], &status["leased"]], [0, 0, 0], "{status}");
 }

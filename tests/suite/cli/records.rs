@@ -313,8 +313,8 @@ async fn a_copy_is_exact() {
     let site = Site::new();
     site.topic("original", 3).await;
     for (partition, codec) in [(0, Codec::None), (1, Codec::Gzip), (2, Codec::Zstd)] {
-        let packed = batch::encode(&odd_records(), codec).unwrap();
-        site.client.produce_batches("original", partition, packed, &ProduceOptions::default()).await.unwrap();
+        let compressed = batch::encode(&odd_records(), codec).unwrap();
+        site.client.produce_batches("original", partition, compressed, &ProduceOptions::default()).await.unwrap();
     }
     for form in ["ndjson", "json"] {
         let out = site.run(&["consume", "original", "-o", form], "").ok();

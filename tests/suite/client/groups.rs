@@ -182,7 +182,7 @@ async fn instances_come_back() {
 
     second.leave_for_restart().await.unwrap();
     assert_eq!(first.poll(Duration::from_millis(200)).await.unwrap(), GroupPoll::default(), "it does not notice");
-    assert!(client.describe_group("g").await.unwrap().members.iter().any(|member| member.held));
+    assert!(client.describe_group("g").await.unwrap().members.iter().any(|member| member.away));
     let mut second = instance("pod-2", false).build();
     assert_eq!(second.poll(Duration::ZERO).await.unwrap().added, own);
 

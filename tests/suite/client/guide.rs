@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use tidegate_client::queue::{Job, QueueSettings, Verdict};
+use tidegate_client::queue::{AckType, Job, QueueSettings};
 use tidegate_client::{
     Client, ConsumerConfig, Error, Fetch, NewRecord, NewTopic, OAuthClient, ProduceOptions, ProducerConfig,
     RequestHeaders, Step, Token, TokenSource, TransactionOptions, Until,
@@ -156,7 +156,7 @@ async fn queue_work(client: &Client) -> Outcome {
     let is_done = tokio::sync::Notify::new();
     let handler = async |job: Job| {
         is_done.notify_one();
-        Verdict::of(std::str::from_utf8(job.record.value.as_bytes().unwrap_or_default()))
+        AckType::of(std::str::from_utf8(job.record.value.as_bytes().unwrap_or_default()))
     };
     client.queue_worker("mail").concurrency(8).run(&handler, is_done.notified()).await?;
     Ok(())

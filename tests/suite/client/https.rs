@@ -191,8 +191,8 @@ fn commands_behind_a_proxy() {
         ("topic delete t --yes", "", ""),
         ("backup restore copy", "", ""),
         ("consume t -f %v;", "", "one;two;"),
-        ("bench e2e --records 20 --connections 1 -o json", "", "\"verdict\""),
-        ("bench produce --records 40 --connections 1 --in-flight 2 -o json", "", "\"verdict\""),
+        ("bench e2e --records 20 --connections 1 -o json", "", "\"status\""),
+        ("bench produce --records 40 --connections 1 --in-flight 2 -o json", "", "\"status\""),
     ] {
         let ran = site.run(line, input).ok();
         assert!(String::from_utf8_lossy(&ran.out).contains(output), "{line}: {ran:?}");

@@ -10,8 +10,8 @@ use serde_json::json;
 use tempfile::TempDir;
 use tidegate_client::security::{AclChange, AclTemplate, Grant, NamePattern, NewToken, Quota, Rate, UserChange};
 use tidegate_client::{
-    Client, Error, Followed, Follower, NewRecord, NewTopic, OAuthClient, ProduceOptions, RequestHeaders, Secret, Token,
-    TokenSource, Until,
+    Client, Error, FollowEvent, Follower, NewRecord, NewTopic, OAuthClient, ProduceOptions, RequestHeaders, Secret,
+    Token, TokenSource, Until,
 };
 use tidegate_tests::http::Request;
 use tidegate_tests::nodes::Nodes;
@@ -56,7 +56,7 @@ fn grant(template: AclTemplate, user: &str) -> Grant {
 }
 
 fn code(error: &Error) -> (&str, bool) {
-    (error.problem().map_or("", |problem| &problem.code), error.may_pass())
+    (error.problem().map_or("", |problem| &problem.code), error.is_transient())
 }
 
 impl Secured {
@@ -118,7 +118,7 @@ fn number(value: &[u8]) -> usize {
 }
 
 async fn next_numbers(follower: &mut Follower) -> Vec<usize> {
-    let Followed::Records(records) = follower.next().await.unwrap() else { panic!("a gap") };
+    let FollowEvent::Records(records) = follower.next().await.unwrap() else { panic!("a gap") };
     records.iter().map(|record| number(record.value.as_bytes().unwrap())).collect()
 }
 
@@ -248,7 +248,7 @@ async fn a_follower_outlives_its_tokens() {
 
 /// A follower ends with a permanent error if its only token ends, and if its principal loses the right to read.
 #[tokio::test]
-async fn a_follower_without_a_right_ends() {
+async fn a_follower_without_a_permission_ends() {
     let site = Secured::start().await;
     let key = site.user("r", AclTemplate::BrowserTail).await;
     let short =
@@ -269,7 +269,7 @@ async fn a_follower_without_a_right_ends() {
 
 /// The templates allow what producer and consumer need, and neither allows the other's work.
 #[tokio::test]
-async fn least_rights() {
+async fn least_permissions() {
     let site = Secured::start().await;
     let writer = client_with(&site.node.url(), &site.user("w", AclTemplate::Producer).await);
     let reader = client_with(&site.node.url(), &site.user("r", AclTemplate::Consumer).await);
@@ -287,11 +287,11 @@ async fn least_rights() {
 /// A user with only the templates reaches the leaders on all nodes of a cluster, with a token that one node has just
 /// created.
 #[tokio::test]
-async fn least_rights_in_a_cluster() {
+async fn least_permissions_in_a_cluster() {
     let mut nodes = Nodes::new(3).unwrap();
     nodes.set_all("auth.required", "true");
     (1..=3).for_each(|node| nodes.start(node).unwrap());
-    (1..=3).for_each(|node| _ = nodes.until("readiness", || nodes.at.look(node, "/readyz")).unwrap());
+    (1..=3).for_each(|node| _ = nodes.until("readiness", || nodes.at.probe(node, "/readyz")).unwrap());
     // Each node that starts writes a key. Before it is ready, it deletes that key if the cluster has taken another one.
     let key = (1..=3).find_map(|node| std::fs::read_to_string(nodes.data(node).join("admin.token")).ok()).unwrap();
     let url = nodes.at.client(1).to_string();

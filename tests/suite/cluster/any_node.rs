@@ -228,7 +228,7 @@ fn live_readers_outlast_leaders() {
         assert_eq!(transferred, (0, format!("node {leader} leads t1-0")));
     }
     assert_eq!(values, Vec::from_iter((0..300).map(Value::from)));
-    assert!(http::metric(nodes.at.client(3), "tidegate_forwarded_calls_total").unwrap() > 0.0);
+    assert!(http::metric(nodes.at.client(3), "tidegate_forwarded_requests_total").unwrap() > 0.0);
 }
 
 /// A single node grows to three, and then loses its disk. The raised topic and the offsets of a group are still there.
@@ -247,7 +247,7 @@ fn a_grown_cluster_survives_the_loss_of_its_first_node() {
     assert_eq!(nodes.at.call(1, "PUT", "/v1/groups/g/offsets", &offsets).unwrap().status, 204);
     nodes.set(2, "broker.rack", "a").set(3, "broker.rack", "b").start_all().unwrap();
     let plan = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&plan, command(&nodes, 2, "partition move plan t --raise 3 -o json").1).unwrap();
+    std::fs::write(&plan, command(&nodes, 2, "partition move plan t --min-replicas 3 -o json").1).unwrap();
     let (code, said) = command(&nodes, 2, &format!("partition move apply {} --wait", plan.path().display()));
     assert!(code == 0 && said.contains("completed"), "{said}");
     nodes.shows(2, "/v1/topics/__consumer_offsets", |topic| topic["replication_factor"] == 3).unwrap();

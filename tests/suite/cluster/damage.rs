@@ -19,16 +19,16 @@ fn write_all(nodes: &Nodes, node: u8, numbers: std::ops::Range<u64>) {
 }
 
 /// The stamps that a node has last saved, by store. They are read from the write-ahead log of its metadata store.
-fn saved_stamps(nodes: &Nodes, node: u8) -> Option<BTreeMap<String, u64>> {
+fn saved_generations(nodes: &Nodes, node: u8) -> Option<BTreeMap<String, u64>> {
     let files = fs::read_dir(nodes.data(node).join("metadata")).ok()?.flatten().map(|entry| entry.path());
     let bytes =
         fs::read(files.filter(|path| path.extension().is_some_and(|extension| extension == "log")).max()?).ok()?;
 
     let text = String::from_utf8_lossy(&bytes);
     let start = text[..text.rfind(r#""count":"#)?].rfind('\u{1}')? + 1;
-    let stamps: BTreeMap<String, Value> =
+    let generations: BTreeMap<String, Value> =
         serde_json::Deserializer::from_str(&text[start..]).into_iter().next()?.ok()?;
-    stamps.into_iter().map(|(store, stamp)| Some((store, stamp["count"].as_u64()?))).collect()
+    generations.into_iter().map(|(store, generation)| Some((store, generation["count"].as_u64()?))).collect()
 }
 
 /// The logs of the leader are put back from a copy. It starts with one other node, while the third stays away at first.
@@ -69,10 +69,12 @@ fn an_older_copy_of_one_node_loses_nothing() {
     write_all(&nodes, second, 0..3);
     nodes.snapshot(restored).unwrap();
 
-    let copied =
-        nodes.until("there are stamps", || saved_stamps(&nodes, restored).filter(|stamps| stamps.len() == 3)).unwrap();
-    let is_later = |stamps: &BTreeMap<_, _>| copied.iter().all(|(store, count)| stamps.get(store) > Some(count));
-    nodes.until("the second node has later stamps", || saved_stamps(&nodes, second).filter(is_later)).unwrap();
+    let copied = nodes
+        .until("there are stamps", || saved_generations(&nodes, restored).filter(|generations| generations.len() == 3))
+        .unwrap();
+    let is_later =
+        |generations: &BTreeMap<_, _>| copied.iter().all(|(store, count)| generations.get(store) > Some(count));
+    nodes.until("the second node has later stamps", || saved_generations(&nodes, second).filter(is_later)).unwrap();
     nodes.kill(second).unwrap();
     write_all(&nodes, third, 3..10);
     must(&nodes, third, "PUT", "/v1/topics/later", &json!({"replication_factor": 1}));
@@ -245,7 +247,7 @@ fn an_older_copy_of_a_follower_ends_no_other_node() {
 /// One restarted replica of two does not lead on its own word. Health names the other node, and a person can go on
 /// without it.
 #[test]
-fn one_restarted_replica_waits_for_a_witness() {
+fn one_restarted_replica_waits_for_a_second_replica() {
     let mut nodes = Nodes::running(3).unwrap();
     place(&nodes, "t", &[&[1, 2]], &json!({}));
     write_all(&nodes, 1, 0..3);
@@ -272,7 +274,7 @@ fn one_restarted_replica_waits_for_a_witness() {
 
 /// The leader's damage is found by a read, and that of a follower by the scan. Both replicas are copied anew.
 #[test]
-fn wrong_bytes_are_mended() {
+fn wrong_bytes_are_repaired() {
     let mut nodes = Nodes::new(3).unwrap();
     nodes.set(2, "log.scan.backoff.ms", "100").start_all().unwrap();
     place(&nodes, "t", &[&[1, 2, 3]], &json!({}));

@@ -80,7 +80,7 @@ fn no_replica_has_a_value_whose_tombstone_is_removed() {
 
 /// Node 2 has compacted the tombstone, so it has no deleted value.
 #[test]
-fn a_replica_that_has_compacted_is_not_copied_anew() {
+fn a_replica_that_has_compacted_is_not_re_replicated() {
     let mut nodes = Nodes::new(3).unwrap().with_long_sessions();
     nodes.set_all("log.cleaner.backoff.ms", "20").start_all().unwrap();
     place(&nodes, "t", &[&[1, 2]], &table_config());

@@ -52,7 +52,10 @@ fn one_end_of_a_cut_link_leaves_the_service() {
 
     nodes.network(|network| network.cut(one, other)).unwrap();
     let has_left = |node: &u8| {
-        nodes.at.call(*node, "GET", "/v1/topics", &Value::Null).is_ok_and(|answer| answer.code() == "node-unconfirmed")
+        nodes
+            .at
+            .call(*node, "GET", "/v1/topics", &Value::Null)
+            .is_ok_and(|answer| answer.code() == "node-lease-expired")
     };
     let left = nodes.until("one node has left", || (1..=3).find(has_left)).unwrap();
     for node in others(left) {
@@ -267,7 +270,7 @@ fn health_names_silent_nodes_and_a_missing_controller() {
     let mut nodes = Nodes::running(3).unwrap();
     [2, 3].into_iter().for_each(|node| nodes.signal(node, Signal::STOP).unwrap());
     fault(&nodes, 1, "no-controller");
-    let names_both = || fault(&nodes, 1, "node-silent")["detail"] == "it gets no answer from nodes 2, 3";
+    let names_both = || fault(&nodes, 1, "node-unresponsive")["detail"] == "it gets no answer from nodes 2, 3";
     nodes.until("health names both nodes", || names_both().then_some(())).unwrap();
     nodes.kill_all().unwrap();
 }

@@ -134,7 +134,7 @@ fn the_only_replica_in_sync_has_wrong_epochs() {
 
 /// The remaining batches do not show where the epochs of a compacted log begin.
 #[test]
-fn a_compacted_log_without_its_epochs_is_copied_anew() {
+fn a_compacted_log_without_its_epochs_is_re_replicated() {
     let mut nodes = Nodes::new(3).unwrap();
     nodes.set_all("log.cleaner.backoff.ms", "100").start_all().unwrap();
     place(

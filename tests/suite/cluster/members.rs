@@ -33,7 +33,7 @@ fn a_wiped_voter_does_not_vote_until_it_is_replaced() {
     nodes.kill(leader).unwrap();
     nodes.logs(1, "so this node does not vote").unwrap();
     let refused = nodes.at.call(follower, "PUT", "/v1/topics/none", &json!({})).unwrap();
-    assert!(["leader-unavailable", "node-unconfirmed"].contains(&refused.code().as_str()), "{}", refused.text());
+    assert!(["leader-unavailable", "node-lease-expired"].contains(&refused.code().as_str()), "{}", refused.text());
     for series in [
         "tidegate_raft_votes_granted_total",
         "tidegate_raft_elections_total",

@@ -10,13 +10,13 @@ mod histories;
 mod joins;
 mod lost_files;
 mod members;
+mod node_lease;
 mod partitions;
 mod power_cuts;
 mod rebalance;
 mod replicas;
 mod restores;
 mod stale_voters;
-mod standing;
 mod stats;
 mod unknown_end;
 
@@ -31,7 +31,7 @@ use tidegate_tests::process;
 #[track_caller]
 fn call(nodes: &Nodes, node: u8, method: &str, target: &str, body: &Value) -> Answer {
     let is_decided = |answer: &Answer| {
-        !["leader-unavailable", "metadata-unavailable", "node-unconfirmed", "starting"]
+        !["leader-unavailable", "metadata-unavailable", "node-lease-expired", "starting"]
             .contains(&answer.code().as_str())
     };
     nodes.until(target, || nodes.at.call(node, method, target, body).ok().filter(is_decided)).unwrap()
@@ -59,7 +59,9 @@ fn command(nodes: &Nodes, node: u8, words: &str) -> (i32, String) {
     nodes
         .until(words, || {
             run().filter(|(_, said)| {
-                !["no controller that", "did not answer", "(node-unconfirmed)"].iter().any(|words| said.contains(words))
+                !["no controller that", "did not answer", "(node-lease-expired)"]
+                    .iter()
+                    .any(|words| said.contains(words))
             })
         })
         .unwrap()
@@ -102,29 +104,29 @@ fn shift(nodes: &Nodes, topic: &str, partitions: &[&[u8]]) {
         let is_whole = state["in_sync_replicas"].as_array().is_some_and(|in_sync| in_sync.len() == replicas.len());
         is_whole && state["replicas"] == json!(replicas) && state["leader"] == replicas[0]
     };
-    let look = || {
+    let probe = || {
         must(nodes, node, "POST", "/v1/leader-elections", &json!({"kind": "preferred"}));
-        nodes.at.look(node, &format!("/v1/topics/{topic}"))?["partitions"]
+        nodes.at.probe(node, &format!("/v1/topics/{topic}"))?["partitions"]
             .as_array()?
             .iter()
             .zip(partitions)
             .all(is_placed)
             .then_some(())
     };
-    nodes.until("the replicas are in their places", look).unwrap();
+    nodes.until("the replicas are in their places", probe).unwrap();
 }
 
 /// Waits until a node shows a fault with this code, and returns it.
 #[track_caller]
 fn fault(nodes: &Nodes, node: u8, code: &str) -> Value {
-    let look = || {
-        nodes.at.look(node, "/v1/cluster")?["health"]["faults"]
+    let probe = || {
+        nodes.at.probe(node, "/v1/cluster")?["health"]["faults"]
             .as_array()?
             .iter()
             .find(|fault| fault["code"] == code)
             .cloned()
     };
-    nodes.until(&format!("node {node} shows the fault {code}"), look).unwrap()
+    nodes.until(&format!("node {node} shows the fault {code}"), probe).unwrap()
 }
 
 /// The other two of three nodes.

@@ -64,7 +64,7 @@ fn moves_are_planned_by_any_node() {
     assert_eq!(plan(&nodes, json!({"topics": ["t"]})), expected);
     assert_eq!(plan(&nodes, json!({"topics": ["t"], "nodes": [1, 2]})), json!([]));
 
-    let (code, table) = command(&nodes, 3, "partition move plan t --nodes 1,2,3 --raise 3");
+    let (code, table) = command(&nodes, 3, "partition move plan t --nodes 1,2,3 --min-replicas 3");
     assert_eq!(code, 0, "{table}");
     assert_eq!(Vec::from_iter(table.split_whitespace()).join(" "), "TOPIC PARTITION FROM TO t 0 1,2 1,2,3");
 

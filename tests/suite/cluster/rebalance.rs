@@ -127,7 +127,7 @@ fn a_target_that_has_died_is_decommissioned() {
 
 /// The plan of this user cannot empty the node, so nothing is drained.
 #[test]
-fn a_decommission_needs_the_right_to_describe_all_topics() {
+fn a_decommission_needs_the_permission_to_describe_all_topics() {
     let mut nodes = Nodes::new(3).unwrap();
     nodes.start_with_accounts().unwrap();
     nodes.set(4, "process.roles", "broker").set(4, "auth.required", "true").start_all().unwrap();

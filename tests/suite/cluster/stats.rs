@@ -15,7 +15,7 @@ fn rates_and_sizes_are_those_of_the_cluster() {
         write(&nodes, 1, "t", &json!(1));
         must(&nodes, 3, "GET", "/v1/topics/t/partitions/0/records?offset=0&max_records=1", &Value::Null);
         let last_rates = |node| {
-            let history = nodes.at.look(node, "/v1/stats/topics/t")?;
+            let history = nodes.at.probe(node, "/v1/stats/topics/t")?;
             let sample = history["samples"].as_array()?.last().filter(is_busy)?;
             Some([sample["records_in"].clone(), sample["bytes_out"].clone()])
         };

@@ -131,7 +131,7 @@ fn follow_over_restarts(has_accounts: bool) {
     // Without the other voters, the node does not finish its start.
     nodes.kill_all().unwrap();
     nodes.start(1).unwrap();
-    nodes.until("the node listens", || nodes.at.look(1, "/livez")).unwrap();
+    nodes.until("the node listens", || nodes.at.probe(1, "/livez")).unwrap();
     page.retries(&nodes);
     nodes.start_all().unwrap();
     write(&nodes, "b");

@@ -212,7 +212,7 @@ fn nginx_as_in_the_guide() {
 /// The status of the last health check of HAProxy's only server, such as `L7OK`, as soon as there is one that differs
 /// from `before`.
 fn checked(stats: &Path, before: &str) -> String {
-    let look = || {
+    let probe = || {
         // HAProxy may bind this socket after the port.
         let mut socket = UnixStream::connect(stats).ok()?;
         socket.write_all(b"show stat\n").unwrap();
@@ -225,7 +225,7 @@ fn checked(stats: &Path, before: &str) -> String {
         let status = server[column].trim_start_matches("* ");
         (!["", "INI", before].contains(&status)).then(|| status.to_owned())
     };
-    poll(TIMEOUT, look).unwrap_or_else(|| panic!("HAProxy shows no other status than '{before}'"))
+    poll(TIMEOUT, probe).unwrap_or_else(|| panic!("HAProxy shows no other status than '{before}'"))
 }
 
 /// HAProxy with the guide's configuration passes everything on, and its health check follows the node.

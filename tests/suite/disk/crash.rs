@@ -45,20 +45,20 @@ fn partition_of(flight: &Flight) -> u32 {
 }
 
 fn writers(flights: &[Flight], request_records: usize) -> Vec<Writer> {
-    let mut lanes = BTreeMap::<(u32, u32), Vec<Sent>>::new();
+    let mut by_sender = BTreeMap::<(u32, u32), Vec<Sent>>::new();
     for (number, flight) in flights.iter().enumerate() {
         // All flights of a tail number belong to one writer, which keeps their order.
-        let lane = flight
+        let sender = flight
             .tail_number
             .as_ref()
             .map_or(0, |tail| tail.bytes().fold(0_u32, |sum, b| sum.wrapping_mul(31).wrapping_add(b.into())) % WRITERS);
-        lanes.entry((partition_of(flight), lane)).or_default().push(Sent { number, flight: flight.clone() });
+        by_sender.entry((partition_of(flight), sender)).or_default().push(Sent { number, flight: flight.clone() });
     }
     let cut = |((partition, _), sent): ((u32, u32), Vec<Sent>)| {
         let requests: Vec<_> = sent.chunks(request_records).map(<[Sent]>::to_vec).collect();
         Writer { partition, requests: requests.into_iter() }
     };
-    lanes.into_iter().map(cut).collect()
+    by_sender.into_iter().map(cut).collect()
 }
 
 fn record(sent: &Sent) -> NewRecord {

@@ -100,7 +100,7 @@ fn the_directory_of_a_development_build_is_refused_and_not_changed() {
     let commands: [&[&str]; 5] = [
         &["log", "verify", root],
         &["log", "repair", root, "--yes"],
-        &["log", "repair", &partition, "--cut", "--yes"],
+        &["log", "repair", &partition, "--truncate", "--yes"],
         &["log", "repair", "--metadata", root, "--yes"],
         &["log", "repair", "--quorum", root, "--yes"],
     ];

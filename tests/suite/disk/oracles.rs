@@ -9,7 +9,7 @@ use tidegate_tests::process::Process;
 use tidegate_types::Codec;
 
 /// Creates a topic with this codec. Returns its name.
-async fn topic_packed_with(client: &Client, codec: Codec) -> String {
+async fn topic_compressed_with(client: &Client, codec: Codec) -> String {
     let name = format!("by-{}", codec.name());
     // The smallest segment size gives several segments.
     let config = [("compression.type", codec.name()), ("segment.bytes", "1048576")]
@@ -82,7 +82,7 @@ async fn other_decoders_read_our_files() {
     let client = Client::new(&node.url()).unwrap();
     let mut wanted = BTreeMap::<String, Vec<OracleRecord>>::new();
     for (codec, oracle_name) in Codec::ALL.into_iter().zip(CODECS) {
-        let topic = topic_packed_with(&client, codec).await;
+        let topic = topic_compressed_with(&client, codec).await;
         let partition = wanted.entry(format!("{topic}-0")).or_default();
         for _ in 0..12 {
             let records = records();
@@ -96,9 +96,9 @@ async fn other_decoders_read_our_files() {
         }
         // Batches that the client has compressed are stored unchanged.
         let records: Vec<_> = records().into_iter().map(|record| NewRecord { timestamp: Some(7), ..record }).collect();
-        let packed = batch::encode(&records, codec).unwrap();
+        let compressed = batch::encode(&records, codec).unwrap();
         client.ensure_topic("as-sent", &NewTopic { partitions: Some(1), ..NewTopic::default() }).await.unwrap();
-        let at = client.produce_batches("as-sent", 0, packed, &ProduceOptions::default()).await.unwrap();
+        let at = client.produce_batches("as-sent", 0, compressed, &ProduceOptions::default()).await.unwrap();
         let sent =
             (at.base_offset.unwrap()..).zip(&records).map(|(offset, record)| as_oracle(oracle_name, offset, 7, record));
         wanted.entry("as-sent-0".to_owned()).or_default().extend(sent);

@@ -23,6 +23,6 @@ async fn groups_survive_churn() {
     };
     let account = churn::run(config).await.unwrap();
     println!("{account}");
-    assert_eq!(account.verdict, Ok(()), "{account}");
+    assert_eq!(account.outcome, Ok(()), "{account}");
     assert!(account.memberships > config.members && account.deaths.kills + account.deaths.stops > 0, "{account}");
 }

@@ -189,11 +189,11 @@ fn heartbeats_leave_the_cursor_of_a_waiting_poll_valid() {
 
 /// A member that has left for a while can leave for good.
 #[test]
-fn held_members_can_leave() {
+fn away_members_can_leave() {
     let (_data, node) = node(0..1);
     let member = Member::join(&node, "g", "a", &json!({"topics": ["orders"]}));
-    let hold = format!("/v1/groups/g/members/a?hold=true&cursor={}", member.cursor);
-    assert_eq!(Request::new("DELETE", &hold).send(node.address()).unwrap().status, 204);
+    let keep = format!("/v1/groups/g/members/a?keep_partitions=true&cursor={}", member.cursor);
+    assert_eq!(Request::new("DELETE", &keep).send(node.address()).unwrap().status, 204);
     let members = || {
         Request::new("GET", "/v1/groups/g").send(node.address()).unwrap().json()["members"].as_array().unwrap().len()
     };

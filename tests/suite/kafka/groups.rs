@@ -194,13 +194,13 @@ fn three_protocols_share_a_group() {
 
     let again = join("consumer").with_member_id(joined.member_id);
     let joined = client.call(9, &again).unwrap();
-    let mut shares = [
+    let mut per_member = [
         synced(&client.call(5, &sync(&joined)).unwrap().assignment),
         assigned(client.call(1, &beat(epoch)).unwrap()),
         partitions(&polling.poll(0)).into_iter().map(|number| i32::try_from(number).unwrap()).collect(),
     ];
-    shares.sort();
-    assert_eq!(shares, [[0], [1], [2]]);
+    per_member.sort();
+    assert_eq!(per_member, [[0], [1], [2]]);
 
     polling.leave();
     client.call(1, &beat(-1)).unwrap();
@@ -231,7 +231,7 @@ fn an_http_member_skips_nothing_that_kafkas_members_have_yet_to_commit() {
 }
 
 #[test]
-fn members_need_rights() {
+fn members_need_permissions() {
     let node = Guarded::start(&NO_DELAY).unwrap();
     let user = node.admin.user("alice", &[]).unwrap();
     let connect = || {

@@ -216,8 +216,8 @@ fn leaders_and_coordinators_follow_the_cluster() {
 
     let has_no_leader = |nodes: &Nodes, version, error: Kafka| {
         let ask = || client(1).call(version, &by_name(&["t"])).ok();
-        let look = || ask().filter(|response| response.topics[0].partitions[0].error_code == error.code());
-        let response = nodes.until("the partition has the error", look).unwrap();
+        let probe = || ask().filter(|response| response.topics[0].partitions[0].error_code == error.code());
+        let response = nodes.until("the partition has the error", probe).unwrap();
         let partition = &response.topics[0].partitions[0];
         assert!(response.brokers.len() == 2 && partition.leader_id == -1 && partition.offline_replicas == [3]);
     };

@@ -128,12 +128,12 @@ fn an_http_member_goes_on_from_any_offset() {
 }
 
 #[test]
-fn offsets_need_rights_on_the_group_and_the_topic() {
+fn offsets_need_permissions_on_the_group_and_the_topic() {
     let node = start();
     assert_eq!(commit(&mut connect(&node, &node.admin), 9, vec![offset(0, 1)]), [0]);
     let client = &mut connect(&node, &node.admin.user("alice", &["allow read group other"]).unwrap());
 
-    for (right, committed, fetched, deleted) in [
+    for (permission, committed, fetched, deleted) in [
         ("allow read topic other", 30, Err(30), 30),
         ("allow describe group g", 30, Err(29), 30),
         ("allow read group g", 29, Err(29), 30),
@@ -141,11 +141,11 @@ fn offsets_need_rights_on_the_group_and_the_topic() {
         ("allow describe topic t", 29, Ok(1), 29),
         ("allow read topic t", 0, Ok(2), 0),
     ] {
-        node.admin.alter("add", "alice", &[right]).unwrap();
-        assert_eq!(commit(client, 9, vec![offset(0, 2)]), [committed], "{right}");
-        assert_eq!([1, 7, 9].map(|version| fetch(client, version, 0)), [fetched; 3], "{right}");
-        assert_eq!(client.call(7, &all_offsets()).unwrap().topics.is_empty(), fetched.is_err(), "{right}");
-        assert_eq!(delete(client, 0), deleted, "{right}");
+        node.admin.alter("add", "alice", &[permission]).unwrap();
+        assert_eq!(commit(client, 9, vec![offset(0, 2)]), [committed], "{permission}");
+        assert_eq!([1, 7, 9].map(|version| fetch(client, version, 0)), [fetched; 3], "{permission}");
+        assert_eq!(client.call(7, &all_offsets()).unwrap().topics.is_empty(), fetched.is_err(), "{permission}");
+        assert_eq!(delete(client, 0), deleted, "{permission}");
     }
 }
 

@@ -132,7 +132,7 @@ fn a_connection_outlasts_its_token_only_by_a_new_login() {
 }
 
 #[test]
-fn a_missing_right_is_audited() {
+fn a_missing_permission_is_audited() {
     let node = start();
     let mut client = connect(&node);
     client.login("alice", PASSWORD).unwrap();

@@ -74,7 +74,7 @@ impl Producer {
         let mut batch = BatchBuilder::with_capacity(0);
         batch.push(&set.finish());
 
-        let records = batch.finish_transactional(self.own.stamp(self.sequence)).into_bytes();
+        let records = batch.finish_transactional(self.own.with_sequence(self.sequence)).into_bytes();
         let data = PartitionProduceData::default().with_records(Some(records));
         let request = ProduceRequest::default()
             .with_transactional_id(Some(named(self.name)))
@@ -258,7 +258,7 @@ fn producers() -> DescribeProducersRequest {
 
 /// The other user knows the id and epoch of the open transaction, and has a name of its own.
 #[test]
-fn a_producer_id_gives_no_rights() {
+fn a_producer_id_gives_no_permissions() {
     let node = start();
     let client = &mut connect(&node, &node.admin);
     let other = &mut connect(&node, &node.admin.user("eve", &["allow write transactional_id own"]).unwrap());

@@ -192,7 +192,7 @@ async fn the_rust_client_gets_large_records() {
     for length in [1, 800_000, 2] {
         // Each of these characters takes six bytes in JSON.
         site.produce([json!({"text": "\u{1}".repeat(length)})]);
-        let tidegate_client::Followed::Records(records) = follower.next().await.unwrap() else { panic!("a gap") };
+        let tidegate_client::FollowEvent::Records(records) = follower.next().await.unwrap() else { panic!("a gap") };
         assert_eq!(records[0].value.as_bytes().unwrap().len(), length);
     }
 }

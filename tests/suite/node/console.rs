@@ -29,13 +29,14 @@ fn files_are_served() {
     let mut bytes = 0;
     for file in page.split('"').filter_map(|part| part.strip_prefix("./assets/")) {
         let target = format!("/console/assets/{file}");
-        let packed = Request::get(&target).header("accept-encoding", "zstd, gzip").send(site.node.address()).unwrap();
+        let compressed =
+            Request::get(&target).header("accept-encoding", "zstd, gzip").send(site.node.address()).unwrap();
         assert!(
-            packed.header("content-encoding") == Some("gzip")
-                && packed.header("cache-control").unwrap().contains("immutable")
+            compressed.header("content-encoding") == Some("gzip")
+                && compressed.header("cache-control").unwrap().contains("immutable")
         );
-        assert!(get(&target).body.len() > packed.body.len(), "{file}");
-        bytes += packed.body.len();
+        assert!(get(&target).body.len() > compressed.body.len(), "{file}");
+        bytes += compressed.body.len();
     }
     assert!((100_000..400_000).contains(&bytes), "{bytes}");
     assert_eq!(get("/console/assets/old.js").status, 404);

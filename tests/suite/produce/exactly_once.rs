@@ -29,7 +29,7 @@ async fn run(work: Work, answers_a_life: u64) -> Account {
 /// All records were acknowledged and exist once.
 fn assert_once(account: &Account) {
     assert!(
-        account.verdict.as_ref().is_ok_and(|summary| summary.found > 0 && summary.found == summary.acknowledged),
+        account.outcome.as_ref().is_ok_and(|summary| summary.found > 0 && summary.found == summary.acknowledged),
         "{account}"
     );
 }
@@ -102,7 +102,7 @@ async fn without_protection_records_are_duplicated() {
         [Mode::Key(Form::Json), Mode::Sequence].map(|mode| Work::Requests { mode, count: 800, is_protected: false });
     for work in requests.into_iter().chain([Work::Records { count: 30_000, is_protected: false }]) {
         let account = run(work, 10_000).await;
-        let contradiction = account.verdict.expect_err("records are there twice").to_string();
+        let contradiction = account.outcome.expect_err("records are there twice").to_string();
         assert!(contradiction.contains("is there twice") || contradiction.contains("stands behind"), "{contradiction}");
     }
 }

@@ -113,8 +113,8 @@ async fn produce(client: &Client, model: &mut Model, way: usize, mut records: Ve
         for record in &mut records {
             record.timestamp = Some(record.timestamp.unwrap_or(1_600_000_000_000));
         }
-        let packed = batch::encode(&records, Codec::ALL[way / 3 % Codec::ALL.len()]).unwrap();
-        let appended = client.produce_batches("in", partition, packed, &options).await.unwrap();
+        let compressed = batch::encode(&records, Codec::ALL[way / 3 % Codec::ALL.len()]).unwrap();
+        let appended = client.produce_batches("in", partition, compressed, &options).await.unwrap();
         let offsets = appended.base_offset.unwrap()..=appended.last_offset.unwrap();
         offsets.zip(&records).map(|(offset, record)| (partition, offset, record.timestamp.unwrap())).collect()
     } else {

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tidegate_tests::http::{self, Answer, Request};
 use tidegate_tests::process::Process;
 use tidegate_tests::wait::until;
-use tidegate_types::{BatchBuilder, Encoding, Limits, ProducerStamp, RecordSetBuilder, Timestamp};
+use tidegate_types::{BatchBuilder, Encoding, Limits, ProducerSequence, RecordSetBuilder, Timestamp};
 
 use crate::topic::log_end;
 
@@ -63,14 +63,18 @@ fn numbered(epoch: i64, sequence: i64, records: usize) -> Request {
         .header("producer-seq", sequence.to_string())
 }
 
-fn batch(stamp: ProducerStamp, text: &str) -> Vec<u8> {
+fn batch(producer: ProducerSequence, text: &str) -> Vec<u8> {
     let limits = Limits::default();
     let mut set = RecordSetBuilder::with_capacity(&limits, 1, 8);
     set.push(Timestamp::from_millis(OF_2013), Encoding::Text, Some(b"k"), Some(text.as_bytes()), [].into_iter())
         .unwrap();
     let mut builder = BatchBuilder::with_capacity(8);
     builder.push(&set.finish());
-    if stamp.id < 0 { builder.finish().into_bytes().to_vec() } else { builder.finish_for(stamp).into_bytes().to_vec() }
+    if producer.id < 0 {
+        builder.finish().into_bytes().to_vec()
+    } else {
+        builder.finish_for(producer).into_bytes().to_vec()
+    }
 }
 
 fn batches(body: Vec<u8>) -> Request {
@@ -79,7 +83,7 @@ fn batches(body: Vec<u8>) -> Request {
         .body(body)
 }
 
-const NOBODY: ProducerStamp = ProducerStamp { id: -1, epoch: -1, sequence: -1 };
+const NOBODY: ProducerSequence = ProducerSequence { id: -1, epoch: -1, sequence: -1 };
 
 /// One request of each kind. The second one has another body and must be refused under the same key.
 fn kinds(producer_id: i64) -> Vec<(&'static str, Request, Option<Request>)> {
@@ -104,7 +108,7 @@ fn kinds(producer_id: i64) -> Vec<(&'static str, Request, Option<Request>)> {
     let stored = |text: &str| {
         batches([batch(NOBODY, text), batch(NOBODY, "second")].concat()).header("idempotency-key", "key-4")
     };
-    let own = |sequence| batches(batch(ProducerStamp { id: producer_id, epoch: 0, sequence }, "own"));
+    let own = |sequence| batches(batch(ProducerSequence { id: producer_id, epoch: 0, sequence }, "own"));
     vec![
         ("records", records(1), Some(records(2))),
         ("raw", raw("value", "k"), Some(raw("value", "another key"))),
@@ -487,7 +491,7 @@ fn unknown_producer_ids_are_refused() {
     let node = Process::start(data.path()).unwrap();
     make(&node, Between::Nothing);
     let write =
-        |id: i64| send(&batches(batch(ProducerStamp { id, epoch: 0, sequence: 0 }, "x")), node.address()).status;
+        |id: i64| send(&batches(batch(ProducerSequence { id, epoch: 0, sequence: 0 }, "x")), node.address()).status;
     assert_eq!([0, 1, 1 << 20, 1 << 60].map(write), [422; 4]);
     let given = send(&Request::new("POST", "/v1/producers"), node.address()).json()["producer_id"].as_i64().unwrap();
     let bound =
@@ -496,7 +500,7 @@ fn unknown_producer_ids_are_refused() {
     let copied = Request::new("POST", "/v1/topics/t/partitions/0/batches?producers=drop")
         .header("content-type", "application/vnd.tidegate.batches");
     assert_eq!(
-        send(&copied.body(batch(ProducerStamp { id: 0, epoch: 0, sequence: 0 }, "x")), node.address()).status,
+        send(&copied.body(batch(ProducerSequence { id: 0, epoch: 0, sequence: 0 }, "x")), node.address()).status,
         200
     );
     assert_eq!(log_end(&node), 2);

@@ -38,7 +38,7 @@ fn a_restored_queue_goes_on() {
     for (kind, record) in ["ack", "nack", "ack", "reject"].into_iter().zip(&records) {
         assert_eq!(queue.settle(kind, record), "ok");
     }
-    queue.until(&json!({"dead": 1, "dying": 0}));
+    queue.until(&json!({"dead": 1, "dead_lettering": 0}));
 
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().to_str().unwrap();
@@ -50,7 +50,7 @@ fn a_restored_queue_goes_on() {
     assert_eq!(Queue::named(&new.admin, "hooks").must("GET", "", &NULL)["paused"], true);
 
     let restored = Queue::named(&new.admin, "q");
-    restored.until(&json!({"unread": 0, "ready": 2, "timed": 1, "dead": 1, "totals/dead": 0, "totals/skipped": 0}));
+    restored.until(&json!({"unread": 0, "ready": 2, "delayed": 1, "dead": 1, "totals/dead": 0, "totals/skipped": 0}));
     assert_eq!(restored.must("GET", "", &NULL)["max_deliveries"], 3);
     assert_eq!(values(&restored.ready()), json!([1, 4]));
     restored.must("POST", "/redrive", &NULL);
@@ -62,7 +62,7 @@ fn a_restored_queue_goes_on() {
 
 /// The dead letters of a restored queue still need the rights of the user that has set it up.
 #[test]
-fn a_restore_gives_a_queue_no_further_rights() {
+fn a_restore_gives_a_queue_no_further_permissions() {
     let node = start();
     let ann = node.admin.user("ann", &["allow all group q", "allow all topic *"]).unwrap();
     Queue::create(&ann, "q", &json!({}));
@@ -159,7 +159,7 @@ fn many_scattered_open_records_are_restored_exactly() {
 
     let (_folder, new) = restored(&node, |_| {});
     let new = new.restart(&[]).unwrap();
-    Queue::named(&new.admin, "q").until(&json!({"unread": 0, "ready": 0, "timed": 15_000}));
+    Queue::named(&new.admin, "q").until(&json!({"unread": 0, "ready": 0, "delayed": 15_000}));
     assert_eq!(queue.must("GET", "/snapshot", &NULL)["part_count"], 2);
 }
 

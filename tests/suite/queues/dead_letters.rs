@@ -45,7 +45,7 @@ fn a_missing_dead_letter_topic_loses_nothing() {
     produce(&node.admin, &json!([{"key": "k", "value": 0}, {"key": "k", "value": 1}]));
     node.admin.must("DELETE", "/v1/topics/q.dlq", &NULL).unwrap();
     queue.settle("reject", &queue.next());
-    queue.until(&json!({"dying": 1, "waiting": 1, "stalls/0/cause": "dead-letters"}));
+    queue.until(&json!({"dead_lettering": 1, "blocked": 1, "stalls/0/cause": "dead-letters"}));
 
     node.admin.must("PUT", "/v1/topics/q.dlq", &json!({"partitions": 1})).unwrap();
     assert_eq!(queue.next()["value"], 1);

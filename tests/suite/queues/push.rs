@@ -145,7 +145,7 @@ fn a_long_pause_is_a_stall() {
     let endpoint = Endpoint::start(|_| Some((429, &[("retry-after", "3600")]))).unwrap();
     fill(&node.admin, 1);
     let queue = Queue::create(&node.admin, "q", &json!({"push": {"url": endpoint.url()}}));
-    queue.until(&json!({"stalls/0/cause": "push", "timed": 1}));
+    queue.until(&json!({"stalls/0/cause": "push", "delayed": 1}));
 }
 
 #[test]

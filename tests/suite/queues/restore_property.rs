@@ -42,7 +42,7 @@ impl<'n> State<'n> {
     }
 
     fn until_idle(&self) {
-        self.queue.until(&json!({"unread": 0, "dying": 0}));
+        self.queue.until(&json!({"unread": 0, "dead_lettering": 0}));
     }
 
     /// Returns the records that are still leased.
@@ -130,7 +130,7 @@ impl<'n> State<'n> {
         let of_topic = |items: Value| {
             items.as_array().unwrap().iter().filter(|it| it["topic"] == topic).cloned().collect::<Vec<_>>()
         };
-        let jobs = ["ready", "waiting", "timed", "leased", "dead"].map(|state| {
+        let jobs = ["ready", "blocked", "delayed", "leased", "dead"].map(|state| {
             let mut jobs = of_topic(
                 self.queue.must("GET", &format!("/records?state={state}&max_records=1000"), &NULL)["records"].take(),
             );

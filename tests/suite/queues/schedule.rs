@@ -23,8 +23,8 @@ fn no_record_is_early() {
     assert_eq!(queue.next()["value"], "near");
     assert!(now_ms() >= due);
 
-    let timed = queue.records("GET", "/records?state=timed", &NULL);
-    assert_eq!(timed[0]["due_at"].to_string(), header(&timed[0], "tg-deliver-at"));
+    let delayed = queue.records("GET", "/records?state=delayed", &NULL);
+    assert_eq!(delayed[0]["due_at"].to_string(), header(&delayed[0], "tg-deliver-at"));
     let page = node.admin.must("GET", "/v1/topics/t/partitions/0/records?offset=0", &NULL).unwrap();
     assert_eq!(values(page["records"].as_array().unwrap()), json!(["far", "near"]));
 }
@@ -91,7 +91,7 @@ fn bad_times_are_never_delivered() {
     let headers = [("tg-deliver-at", "tomorrow"), ("tg-priority", "high"), ("tg-deliver-at", "9000000000000000")];
     let record = |(name, value)| json!({"value": 1, "headers": [{"name": name, "value": value}]});
     produce(&node.admin, &Value::from_iter(headers.map(record)));
-    queue.until(&json!({"dead": 3, "ready": 0, "timed": 0}));
+    queue.until(&json!({"dead": 3, "ready": 0, "delayed": 0}));
     let letters = queue.records("GET", "/records?state=dead", &NULL);
     for (letter, words) in letters.iter().zip(["tg-deliver-at", "tg-priority", "queue.hold.ms"]) {
         assert!(header(letter, "__dlq.errors.message").contains(words), "{letter}");

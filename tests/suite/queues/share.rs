@@ -43,14 +43,14 @@ impl Consumer {
     }
 
     /// Acknowledges single offsets, and fetches.
-    fn call(&mut self, verdicts: &[(i64, i8)], max_wait_ms: i32) -> PartitionData {
+    fn call(&mut self, acks: &[(i64, i8)], max_wait_ms: i32) -> PartitionData {
         let batch = |&(offset, kind): &(i64, i8)| {
             AcknowledgementBatch::default()
                 .with_first_offset(offset)
                 .with_last_offset(offset)
                 .with_acknowledge_types(vec![kind])
         };
-        let partition = FetchPartition::default().with_acknowledgement_batches(verdicts.iter().map(batch).collect());
+        let partition = FetchPartition::default().with_acknowledgement_batches(acks.iter().map(batch).collect());
         let request = ShareFetchRequest::default()
             .with_group_id(Some(GroupId("q".into())))
             .with_member_id(Some(self.name.into()))
@@ -66,8 +66,8 @@ impl Consumer {
     }
 
     /// The acquired offsets with their delivery counts. The batches have exactly these records.
-    fn fetch(&mut self, verdicts: &[(i64, i8)]) -> Vec<(i64, i16)> {
-        let data = self.call(verdicts, 30_000);
+    fn fetch(&mut self, acks: &[(i64, i8)]) -> Vec<(i64, i16)> {
+        let data = self.call(acks, 30_000);
         assert_eq!((data.error_code, data.acknowledge_error_code), (0, 0), "{data:?}");
         let ranges = data.acquired_records.iter();
         let acquired =

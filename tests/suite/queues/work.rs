@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use tidegate_client::queue::{Outcome, QueueSettings, Receive, Verdict};
+use tidegate_client::queue::{AckType, Outcome, QueueSettings, Receive};
 use tidegate_client::{Client, NewRecord, NewTopic, Step, TransactionOptions};
 use tidegate_tests::guarded::Guarded;
 use tidegate_tests::http::Request;
@@ -75,8 +75,8 @@ fn a_key_is_delivered_in_order() {
     queue.settle("ack", &heads[1]);
     assert_eq!(values(&queue.ready()), json!([3]));
 
-    let status = queue.until(&json!({"timed": 1, "waiting": 1}));
-    let stuck = json!({"topic": "t", "key": "a", "records": 2, "state": "timed", "failures": 1, "error": "busy"});
+    let status = queue.until(&json!({"delayed": 1, "blocked": 1}));
+    let stuck = json!({"topic": "t", "key": "a", "records": 2, "state": "delayed", "failures": 1, "error": "busy"});
     assert_eq!(status["longest_keys"][0], stuck);
     assert_eq!(values(&queue.records("GET", "/records?key=a", &NULL)), json!([0, 1]));
 }
@@ -151,7 +151,7 @@ fn records_without_an_answer_go_back() {
 
 /// A used quota holds back records, but not the verdicts on those that a worker has.
 #[test]
-fn a_quota_delays_no_verdict() {
+fn a_quota_delays_no_acknowledgement() {
     let node = start();
     let queue = Queue::create(&node.admin, "q", &json!({}));
     produce(&node.admin, &json!([{"text": "x".repeat(30_000)}]));
@@ -288,14 +288,14 @@ async fn the_rust_client_settles() {
     let jobs = client.receive("q", &Receive { max_records: 3, ..Receive::default() }).await.unwrap().jobs;
     assert_eq!(jobs[2].record.value.as_bytes(), Some(&b"2"[..]));
 
-    let verdicts = [
-        ("x", Verdict::Release),
-        (&jobs[0].receipt, Verdict::of(Err::<(), _>("no"))),
-        (&jobs[1].receipt, Verdict::Ack),
+    let acks = [
+        ("x", AckType::Release),
+        (&jobs[0].receipt, AckType::of(Err::<(), _>("no"))),
+        (&jobs[1].receipt, AckType::Ack),
     ];
-    assert_eq!(client.settle("q", &verdicts).await.unwrap(), [Outcome::InvalidReceipt, Outcome::Ok, Outcome::Ok]);
+    assert_eq!(client.settle("q", &acks).await.unwrap(), [Outcome::InvalidReceipt, Outcome::Ok, Outcome::Ok]);
     client.execute(&Step::new().acknowledge("q", [&*jobs[2].receipt]), &TransactionOptions::default()).await.unwrap();
-    assert_eq!(client.settle("q", &[(&jobs[2].receipt, Verdict::Ack)]).await.unwrap(), [Outcome::Finished]);
+    assert_eq!(client.settle("q", &[(&jobs[2].receipt, AckType::Ack)]).await.unwrap(), [Outcome::Finished]);
 }
 
 /// A third of the answers is lost, and one handler takes longer than its lease. No record is delivered twice.
@@ -320,7 +320,7 @@ async fn the_rust_worker_keeps_its_leases() {
         if handled.len() == 20 {
             is_done.notify_one();
         }
-        Verdict::Ack
+        AckType::Ack
     };
     worker.run(&handle, is_done.notified()).await.unwrap();
 

@@ -91,11 +91,11 @@ impl Driver {
     }
 
     fn until(&self, nodes: &Nodes, what: &str, is_reached: impl Fn(&Lines) -> bool) {
-        let look = || {
+        let probe = || {
             assert_eq!(self.lines.of("failed"), [""; 0], "{}", self.name);
             is_reached(&self.lines).then_some(())
         };
-        nodes.until(&format!("{} has {what}", self.name), look).unwrap();
+        nodes.until(&format!("{} has {what}", self.name), probe).unwrap();
     }
 }
 

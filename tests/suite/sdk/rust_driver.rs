@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tidegate_client::queue::Verdict;
+use tidegate_client::queue::AckType;
 use tidegate_client::security::NewToken;
 use tidegate_client::{
-    Client, Error, Followed, NewRecord, ProducerError, Record, RequestHeaders, Step, Token, TokenSource,
+    Client, Error, FollowEvent, NewRecord, ProducerError, Record, RequestHeaders, Step, Token, TokenSource,
 };
 use tokio::time::sleep;
 
@@ -55,7 +55,7 @@ fn with_key(servers: &str, key: &str) -> Result<Client, Error> {
 async fn repeated<T, F: Future<Output = Result<T, Error>>>(call: impl Fn() -> F) -> Result<T, Error> {
     loop {
         match call().await {
-            Err(error) if error.may_pass() => sleep(PAUSE).await,
+            Err(error) if error.is_transient() => sleep(PAUSE).await,
             result => return result,
         }
     }
@@ -76,7 +76,7 @@ pub(super) async fn run(setup: Setup, lines: Lines) {
         let worker = client.queue_worker("rust-queue").concurrency(16);
         let handle = |job: tidegate_client::queue::Job| {
             lines.add("worked", &number(&job.record));
-            std::future::ready(Verdict::Ack)
+            std::future::ready(AckType::Ack)
         };
         let work = async { Ok(worker.run(handle, std::future::pending()).await?) };
         let roles = async {
@@ -115,7 +115,7 @@ async fn refusals(setup: &Setup, client: &Client, lines: &Lines) -> anyhow::Resu
     let mut consumer = client.group_consumer("rust-invalid").topic(NAME).filter(Some("value >")).build();
     refused("invalid-filter", consumer.poll(WAIT).await.err());
     let worker = client.queue_worker("missing");
-    refused("missing-queue", worker.run(|_| std::future::ready(Verdict::Ack), std::future::pending()).await.err());
+    refused("missing-queue", worker.run(|_| std::future::ready(AckType::Ack), std::future::pending()).await.err());
     let stranger = with_key(&setup.servers, "tg_wrong")?;
     refused("wrong-token", repeated(|| stranger.describe_topic(NAME)).await.err());
     refused("no-server", Client::new("127.0.0.1:9")?.describe_topic(NAME).await.err());
@@ -147,8 +147,8 @@ async fn follow(setup: &Setup, lines: &Lines) -> anyhow::Result<()> {
     let mut follower = repeated(|| client.follow(NAME, [(0, 0), (1, 0), (2, 0)])).await?;
     loop {
         match follower.next().await {
-            Ok(Followed::Records(records)) => records.iter().for_each(|it| lines.add("followed", &number(it))),
-            Err(error) if error.may_pass() => sleep(PAUSE).await,
+            Ok(FollowEvent::Records(records)) => records.iter().for_each(|it| lines.add("followed", &number(it))),
+            Err(error) if error.is_transient() => sleep(PAUSE).await,
             other => anyhow::bail!("the follower has got {other:?}"),
         }
     }

@@ -62,16 +62,16 @@ impl Table {
 
     /// Two new users. The first has every right but `access`, and the second no other.
     fn users(&self, id: &str, access: &str, group: &str) -> (Caller, Caller) {
-        let right = match access.split_once(' ') {
+        let permission = match access.split_once(' ') {
             Some((operation, "topic")) => format!("{operation} topic {TOPIC}"),
             Some((operation, "group")) => format!("{operation} group {group}"),
             _ => access.replace("administrator", "alter cluster"),
         };
         let mut others = EVERYTHING.map(str::to_owned).to_vec();
         let mut own = Vec::new();
-        if right.contains(' ') {
-            others.push(format!("deny {right}"));
-            own.push(format!("allow {right}"));
+        if permission.contains(' ') {
+            others.push(format!("deny {permission}"));
+            own.push(format!("allow {permission}"));
         }
         match id {
             // A producer id and a transaction need `write` on any topic.
@@ -204,10 +204,11 @@ impl Table {
         let version = || self.node.admin.must("GET", "/v1/cluster", &NULL).unwrap()["metadata_version"].clone();
         let before = version();
         let is_public = PUBLIC.contains(&id);
-        let has_right = access.contains(' ') || access == "administrator";
-        assert_eq!(has_right, !is_public && !FOR_EVERY_USER.split(' ').any(|known| known == id), "{id}: {access}");
+        let has_permission = access.contains(' ') || access == "administrator";
+        assert_eq!(has_permission, !is_public && !FOR_EVERY_USER.split(' ').any(|known| known == id), "{id}: {access}");
         let mut statuses = Vec::new();
-        for (caller, expected) in self.strangers.iter().map(|it| (it, 401)).chain(has_right.then_some((&without, 403)))
+        for (caller, expected) in
+            self.strangers.iter().map(|it| (it, 401)).chain(has_permission.then_some((&without, 403)))
         {
             let answer = caller.send(existing.clone()).unwrap();
             statuses.push(answer.status);
@@ -220,7 +221,7 @@ impl Table {
                 );
             }
         }
-        if has_right {
+        if has_permission {
             assert_eq!(version(), before, "{id} has changed the metadata");
             let nobody = self.node.admin.user("nobody", &[]).unwrap();
             let [existing, missing] =
@@ -248,7 +249,7 @@ fn target(id: &str, template: &str, [topic, group, reassignment, receipt]: [&str
         ("token_id", "0000000000000000"),
         ("reassignment_id", reassignment),
         ("receipt", receipt),
-        ("verdict", "ack"),
+        ("ack_type", "ack"),
     ];
     let values = values.into_iter().flat_map(|(names, value)| names.split(' ').map(move |name| (name, value)));
     let path = values.fold(template.to_owned(), |path, (name, value)| path.replace(&format!("{{{name}}}"), value));
@@ -288,7 +289,7 @@ fn print(name: &str, statuses: &[u16]) {
 /// Each operation answers 401 without a valid credential and 403 without its right, the same for names that exist and
 /// that do not. It succeeds with the right that its documentation names.
 #[test]
-fn every_operation_needs_its_right() {
+fn every_operation_needs_its_permission() {
     let table = Table::new();
     let document = table.strangers[0].must("GET", "/openapi.json", &NULL).unwrap();
     // The topics of groups and of the audit are created before the metadata is watched for changes.
@@ -344,7 +345,7 @@ fn frame(op: &str, token: &str) -> (Value, &'static str) {
 
 /// No frame is carried out without a valid credential, before or after `hello`, and none without its right.
 #[test]
-fn every_frame_needs_its_right() {
+fn every_frame_needs_its_permission() {
     let table = Table::new();
     let document = table.strangers[0].must("GET", "/openapi.json", &NULL).unwrap();
     table.node.admin.must("PUT", &format!("/v1/queues/{QUEUE}"), &json!({"topics": [TOPIC]})).unwrap();

@@ -61,7 +61,7 @@ fn revocation_closes_only_the_sockets_of_its_token() {
 
 /// A subscription, a member, a stream and a long poll end when their right is removed, and get no later record.
 #[test]
-fn readers_end_with_their_right() {
+fn readers_end_with_their_permission() {
     let node = node_with(&["a", "b"], &[]);
     let alice = node.admin.user("alice", &["allow read topic a", "allow read topic b", "allow read group g"]).unwrap();
     let mut socket = alice.socket().unwrap();

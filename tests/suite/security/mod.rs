@@ -4,7 +4,6 @@ mod addresses;
 mod audit;
 mod credentials;
 mod endpoints;
-mod figures;
 mod jwt;
 mod live;
 mod names;
@@ -12,8 +11,9 @@ mod nodes;
 mod pages;
 mod quotas;
 mod record_rules;
+mod resource_limits;
 mod revocation;
-mod shares;
+mod stats;
 mod tokens;
 
 use std::time::Instant;

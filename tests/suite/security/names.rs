@@ -106,7 +106,7 @@ fn other_names_appear_nowhere() {
 
 /// A pattern is accepted only if the caller may read all that it can match, whichever topics exist.
 #[test]
-fn patterns_need_the_right_on_all_their_matches() {
+fn patterns_need_the_permission_on_all_their_matches() {
     let node = node_with(&["pay.in"], &[]);
     let acls =
         ["allow read group *", "allow read topic pay.*", "deny read topic pay.hr.salary", "allow read topic one"];

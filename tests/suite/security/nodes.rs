@@ -15,7 +15,7 @@ fn accounts_belong_to_the_cluster() {
     nodes.set_all("auth.required", "true");
     (1..=3).for_each(|node| nodes.start(node).unwrap());
     nodes
-        .until("all nodes are ready", || (1..=3).try_for_each(|node| nodes.at.look(node, "/readyz").map(drop)))
+        .until("all nodes are ready", || (1..=3).try_for_each(|node| nodes.at.probe(node, "/readyz").map(drop)))
         .unwrap();
     let keys: Vec<_> =
         (1..=3).filter_map(|node| Caller::admin(nodes.at.client(node), &nodes.data(node)).ok()).collect();
@@ -74,6 +74,6 @@ fn accounts_belong_to_the_cluster() {
         .unwrap();
     assert_eq!(until(&mut socket, &["error"])["problem"]["reason"], "revoked");
     nodes.start(controller).unwrap();
-    nodes.until("the node is ready", || at.look(controller, "/readyz")).unwrap();
+    nodes.until("the node is ready", || at.probe(controller, "/readyz")).unwrap();
     assert_eq!((write(&on(&alice, controller), "t", "x"), status(&on(admin, controller), "/v1/limits")), (401, 200));
 }

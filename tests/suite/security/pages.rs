@@ -119,7 +119,7 @@ fn a_quota_closes_no_event_source() {
 fn a_starting_node_closes_no_event_source() {
     let mut nodes = Nodes::new(3).unwrap();
     nodes.set_all("auth.required", "true").set_all("cors.origins", "*").start(1).unwrap();
-    nodes.until("the node listens", || nodes.at.look(1, "/livez")).unwrap();
+    nodes.until("the node listens", || nodes.at.probe(1, "/livez")).unwrap();
 
     let page = Caller { address: nodes.at.client(1), token: format!("tg_{}", "0".repeat(56)) };
     is_put_off(&page, PATH, "starting");

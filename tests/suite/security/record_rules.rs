@@ -45,11 +45,12 @@ fn assert_only_own(what: &str, text: &str) {
 }
 
 /// The operations that have this right in the contract, and so need a case here.
-fn operations_with(right: &str) -> Vec<String> {
+fn operations_with(permission: &str) -> Vec<String> {
     let text = std::fs::read_to_string(root().join("openapi/openapi.json")).unwrap();
     let document: Value = serde_json::from_str(&text).unwrap();
     let all = document["paths"].as_object().unwrap().values().flat_map(|path| path.as_object().unwrap().values());
-    let chosen = all.filter(|operation| operation["description"].as_str().is_some_and(|text| text.contains(right)));
+    let chosen =
+        all.filter(|operation| operation["description"].as_str().is_some_and(|text| text.contains(permission)));
     chosen.map(|operation| operation["operationId"].as_str().unwrap().to_owned()).collect()
 }
 

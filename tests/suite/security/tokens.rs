@@ -10,7 +10,7 @@ const TOKENS: &str = "/v1/security/tokens";
 
 /// A token can do what both its scope and the ACLs allow, and mints only subsets of itself.
 #[test]
-fn tokens_only_lose_rights() {
+fn tokens_only_lose_permissions() {
     let node = node_with(&["chat.a", "chat.b", "other"], &[]);
     let key = node.admin.user("app", &["allow all topic *", "deny read topic chat.b", "allow all cluster"]).unwrap();
     let scope = json!({"actions": ["read", "write"], "topics": [{"prefix": "chat."}]});

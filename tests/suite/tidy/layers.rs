@@ -53,7 +53,7 @@ fn modules_use_only_lower_layers() {
     assert_none(&LAYERED.map(|folder| complaints(folder, &layers(&page, folder), &sources)).concat());
 
     let planted = [
-        ("cluster/src/append.rs", "use crate::partition::Partition;"),
+        ("cluster/src/stored/append.rs", "use crate::partition::Partition;"),
         // The root re-exports a name of a higher layer.
         ("cluster/src/limits/node.rs", "fn f(_: crate::Gateway) {}"),
         // The file only re-exports the name.

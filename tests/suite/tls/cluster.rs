@@ -48,7 +48,7 @@ fn nodes_replicate_and_forward() {
     assert_eq!(written.status, 200, "{}", written.text());
     let read = nodes.at.call(other, "GET", "/v1/topics/t/partitions/0/records?offset=0", &Value::Null).unwrap();
     assert!(read.json()["records"][0]["value"] == value);
-    assert!(metric(nodes.at.client(other), "tidegate_forwarded_calls_total").unwrap() >= 1.0);
+    assert!(metric(nodes.at.client(other), "tidegate_forwarded_requests_total").unwrap() >= 1.0);
     let sent = |path| {
         metric(nodes.at.client(leader), &format!("tidegate_replication_sent_bytes_total{{path=\"{path}\"}}")).unwrap()
     };

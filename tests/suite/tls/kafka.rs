@@ -36,6 +36,6 @@ fn a_certificate_is_a_credential() {
         Client::over(connection).call(12, &fetch_all()).ok().map(|it| it.responses[0].partitions[0].error_code)
     };
 
-    let without_rights = clients.client(&[(DnType::CommonName, "alice")]);
-    assert_eq!((fetch(Some(&without_rights)), fetch(None)), (Some(29), None));
+    let without_permissions = clients.client(&[(DnType::CommonName, "alice")]);
+    assert_eq!((fetch(Some(&without_permissions)), fetch(None)), (Some(29), None));
 }

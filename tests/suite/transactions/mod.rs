@@ -7,8 +7,8 @@ mod files;
 mod groups;
 mod long;
 mod mixed_log;
+mod permissions;
 mod readers;
-mod rights;
 mod sockets;
 
 use serde_json::{Value, json};

@@ -121,7 +121,7 @@ pub enum Template {
 
 impl Template {
     /// The operations that it allows, each with the type of its resources.
-    pub const fn rights(self) -> &'static [(ResourceType, Operation)] {
+    pub const fn permissions(self) -> &'static [(ResourceType, Operation)] {
         use {Operation as O, ResourceType as R};
         match self {
             Self::Producer => &[(R::Topic, O::Write)],

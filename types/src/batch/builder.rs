@@ -3,7 +3,7 @@
 use super::header::{BatchHeader, TRANSACTIONAL_BIT};
 use super::record_batch::RecordBatch;
 use crate::limits::BATCH_HEADER_BYTES;
-use crate::producer_id::ProducerStamp;
+use crate::producer_id::ProducerSequence;
 use crate::record::set::RecordSet;
 use crate::varint;
 
@@ -55,14 +55,14 @@ impl BatchBuilder {
     }
 
     /// The batch, not compressed, from this producer. It must have a record.
-    pub fn finish_for(self, stamp: ProducerStamp) -> RecordBatch {
-        RecordBatch::new(self.header().with_producer(Some(stamp)), self.bytes)
+    pub fn finish_for(self, producer: ProducerSequence) -> RecordBatch {
+        RecordBatch::new(self.header().with_producer(Some(producer)), self.bytes)
     }
 
     /// The batch, not compressed, as a part of this producer's transaction. It must have a record.
-    pub fn finish_transactional(self, stamp: ProducerStamp) -> RecordBatch {
+    pub fn finish_transactional(self, producer: ProducerSequence) -> RecordBatch {
         let header = BatchHeader { attributes: TRANSACTIONAL_BIT, ..self.header() };
-        RecordBatch::new(header.with_producer(Some(stamp)), self.bytes)
+        RecordBatch::new(header.with_producer(Some(producer)), self.bytes)
     }
 
     /// The batch, not compressed. It must have a record.

@@ -11,14 +11,14 @@ use crate::varint;
 
 /// The base of encoded records. Any run of them becomes a batch without being encoded again.
 #[derive(Debug, Clone, Copy)]
-pub struct Excerpt {
+pub struct BatchBase {
     /// At most the offset of the first record.
     pub base_offset: Offset,
     /// Any timestamp. One near those of the records keeps them short.
     pub base_timestamp: Timestamp,
 }
 
-impl Excerpt {
+impl BatchBase {
     /// Appends a record to `out`. Returns false and appends nothing if its offset or timestamp is too far from the
     /// base.
     pub fn put_record(self, out: &mut Vec<u8>, record: &Record<'_>) -> bool {
@@ -34,7 +34,7 @@ impl Excerpt {
         true
     }
 
-    /// Appends an uncompressed batch to `out`. `encoded` comes from [`Excerpt::put_record`], and `records` describes
+    /// Appends an uncompressed batch to `out`. `encoded` comes from [`BatchBase::put_record`], and `records` describes
     /// each record in it.
     pub fn put_batch(self, out: &mut Vec<u8>, encoded: &[u8], records: impl Iterator<Item = (Offset, Timestamp)>) {
         let base_offset = self.base_offset.to_i64();

@@ -4,7 +4,7 @@ use super::error::BatchError;
 use crate::compression::Codec;
 use crate::limits::{self, BATCH_HEADER_BYTES};
 use crate::offset::Offset;
-use crate::producer_id::ProducerStamp;
+use crate::producer_id::ProducerSequence;
 
 /// The bytes that the field `length` does not count: the base offset and `length` itself.
 pub const LENGTH_OVERHEAD: usize = 12;
@@ -155,15 +155,17 @@ impl BatchHeader {
     }
 
     /// The producer of the batch. `None` if one of the three fields is negative, as in Kafka.
-    pub fn producer(&self) -> Option<ProducerStamp> {
-        let stamp = ProducerStamp { id: self.producer_id, epoch: self.producer_epoch, sequence: self.base_sequence };
-        (stamp.id >= 0 && stamp.epoch >= 0 && stamp.sequence >= 0).then_some(stamp)
+    pub fn producer(&self) -> Option<ProducerSequence> {
+        let producer =
+            ProducerSequence { id: self.producer_id, epoch: self.producer_epoch, sequence: self.base_sequence };
+        (producer.id >= 0 && producer.epoch >= 0 && producer.sequence >= 0).then_some(producer)
     }
 
     /// The same header with another producer; `None` removes it.
     #[must_use]
-    pub(super) fn with_producer(self, stamp: Option<ProducerStamp>) -> Self {
-        let ProducerStamp { id, epoch, sequence } = stamp.unwrap_or(ProducerStamp { id: -1, epoch: -1, sequence: -1 });
+    pub(super) fn with_producer(self, producer: Option<ProducerSequence>) -> Self {
+        let ProducerSequence { id, epoch, sequence } =
+            producer.unwrap_or(ProducerSequence { id: -1, epoch: -1, sequence: -1 });
         Self { producer_id: id, producer_epoch: epoch, base_sequence: sequence, ..self }
     }
 

@@ -24,7 +24,7 @@ mod validate;
 pub use builder::BatchBuilder;
 pub use copied::{COPIED_OFFSETS_MAX, chain_copies};
 pub use error::BatchError;
-pub use excerpt::Excerpt;
+pub use excerpt::BatchBase;
 pub use header::{BatchHeader, LENGTH_OVERHEAD};
 pub use record_batch::{RecordBatch, SequencedBatch};
 pub use retain::Retained;

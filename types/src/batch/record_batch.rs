@@ -8,7 +8,7 @@ use super::stored::StoredBatch;
 use crate::compression::Codec;
 use crate::limits::{self, BATCH_HEADER_BYTES};
 use crate::offset::{LeaderEpoch, Offset};
-use crate::producer_id::ProducerStamp;
+use crate::producer_id::ProducerSequence;
 use crate::time::Timestamp;
 
 /// The leading bytes that the log sets: offset, length and leader epoch.
@@ -66,14 +66,14 @@ impl RecordBatch {
     }
 
     /// The producer of the batch, if the header names one.
-    pub fn producer(&self) -> Option<ProducerStamp> {
+    pub fn producer(&self) -> Option<ProducerSequence> {
         self.header.producer()
     }
 
     /// The same records from another producer.
     #[must_use]
-    pub fn with_producer(self, stamp: ProducerStamp) -> Self {
-        Self::new(self.header.with_producer(Some(stamp)), self.bytes.into())
+    pub fn with_producer(self, producer: ProducerSequence) -> Self {
+        Self::new(self.header.with_producer(Some(producer)), self.bytes.into())
     }
 
     /// The same records without a producer.
@@ -109,13 +109,13 @@ impl RecordBatch {
         }
         let stored = StoredBatch { header: self.header, bytes: self.bytes.clone() };
         let records = stored.records().map_err(std::io::Error::other)?;
-        let packed = codec.compress(&records.data)?;
-        if BATCH_HEADER_BYTES + packed.len() > bytes_max.min(limits::BATCH_BYTES_MAX) {
+        let compressed = codec.compress(&records.data)?;
+        if BATCH_HEADER_BYTES + compressed.len() > bytes_max.min(limits::BATCH_BYTES_MAX) {
             return Ok(self);
         }
-        let mut bytes = Vec::with_capacity(BATCH_HEADER_BYTES + packed.len());
+        let mut bytes = Vec::with_capacity(BATCH_HEADER_BYTES + compressed.len());
         bytes.extend_from_slice(&self.bytes[..BATCH_HEADER_BYTES]);
-        bytes.extend_from_slice(&packed);
+        bytes.extend_from_slice(&compressed);
         let attributes = (self.header.attributes & !0b111) | i16::from(codec as u8);
         Ok(Self::new(BatchHeader { attributes, ..self.header }, bytes))
     }

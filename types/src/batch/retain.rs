@@ -132,17 +132,17 @@ impl StoredBatch {
         if records.len() > limits::BATCH_DECOMPRESSED_BYTES_MAX {
             return Ok(None);
         }
-        let packed = match header.codec() {
+        let compressed = match header.codec() {
             Codec::None => records,
             codec => codec
                 .compress(&records)
                 .map_err(|error| CompressionError::Malformed { codec, detail: error.to_string() })?,
         };
-        if BATCH_HEADER_BYTES + packed.len() > limits::BATCH_BYTES_MAX {
+        if BATCH_HEADER_BYTES + compressed.len() > limits::BATCH_BYTES_MAX {
             return Ok(None);
         }
         let mut bytes = vec![0; BATCH_HEADER_BYTES];
-        bytes.extend_from_slice(&packed);
+        bytes.extend_from_slice(&compressed);
         let attributes =
             header.attributes & !DELETE_HORIZON_BIT | if horizon.is_some() { DELETE_HORIZON_BIT } else { 0 };
         let max_timestamp = kept.max_timestamp;
@@ -184,8 +184,8 @@ mod tests {
         let batch = stored(unhex(V2)).emptied();
         assert_eq!(batch.bytes().to_vec(), unhex(EMPTY));
         batch.verify().unwrap();
-        let packed = batch_of(&[(5, 0, None, None, vec![])], Codec::Gzip, None).emptied();
-        assert_eq!((packed.header.codec(), packed.records().unwrap().iter().count()), (Codec::None, 0));
+        let compressed = batch_of(&[(5, 0, None, None, vec![])], Codec::Gzip, None).emptied();
+        assert_eq!((compressed.header.codec(), compressed.records().unwrap().iter().count()), (Codec::None, 0));
     }
 
     proptest! {

@@ -64,10 +64,10 @@ impl StoredBatch {
     /// # Errors
     /// [`BatchError::Compression`] if they are malformed, or larger than [`limits::BATCH_DECOMPRESSED_BYTES_MAX`].
     pub fn records(&self) -> Result<Records, BatchError> {
-        let packed = self.bytes.slice(BATCH_HEADER_BYTES..);
+        let compressed = self.bytes.slice(BATCH_HEADER_BYTES..);
         let data = match self.header.codec() {
-            Codec::None => packed,
-            codec => codec.decompress(&packed, limits::BATCH_DECOMPRESSED_BYTES_MAX)?.into(),
+            Codec::None => compressed,
+            codec => codec.decompress(&compressed, limits::BATCH_DECOMPRESSED_BYTES_MAX)?.into(),
         };
         Ok(Records { header: self.header, data })
     }
@@ -112,7 +112,7 @@ pub struct Records {
 
 impl Records {
     /// Decompressed size in bytes.
-    pub fn unpacked_bytes(&self) -> usize {
+    pub fn decompressed_bytes(&self) -> usize {
         self.data.len()
     }
 

@@ -8,7 +8,7 @@ use crate::compression::Codec;
 use crate::error_code::ErrorCode;
 use crate::limits::{BATCH_HEADER_BYTES, Limits};
 use crate::offset::{LeaderEpoch, Offset};
-use crate::producer_id::ProducerStamp;
+use crate::producer_id::ProducerSequence;
 use crate::record::set::{RecordSet, RecordSetBuilder};
 use crate::record::{Encoding, Header, Record};
 use crate::time::Timestamp;
@@ -212,7 +212,7 @@ fn contradictions_are_refused() {
     RecordBatch::validate(&resealed(valid()), true, |_| Ok(())).unwrap();
     let numbered = set(43, &[&7_i64.to_be_bytes()[..], &1_i16.to_be_bytes(), &9_i32.to_be_bytes()].concat());
     let numbered = RecordBatch::validate(&numbered, true, |_| Ok(())).unwrap();
-    assert_eq!(numbered.producer(), Some(ProducerStamp { id: 7, epoch: 1, sequence: 9 }));
+    assert_eq!(numbered.producer(), Some(ProducerSequence { id: 7, epoch: 1, sequence: 9 }));
     for (what, batch, code) in [
         ("count one too few", set(57, &1_i32.to_be_bytes()), ErrorCode::CorruptBatch),
         ("last offset delta too large", set(23, &9_i32.to_be_bytes()), ErrorCode::CorruptBatch),
@@ -347,13 +347,13 @@ fn append_time_replaces_all_timestamps() {
 
 /// A small batch that would be too large when decompressed stays compressed, whatever codec the topic has.
 #[test]
-fn a_batch_that_would_be_too_large_stays_packed() {
+fn a_batch_that_would_be_too_large_stays_compressed() {
     let record = (T0, 3, None, Some(vec![0; 2 << 20]), Vec::new());
     let mut builder = BatchBuilder::with_capacity(0);
     builder.push(&set_of(&[record]));
-    let packed = builder.finish().recompress(Codec::Gzip, usize::MAX).unwrap();
-    let length = packed.len();
-    let kept = packed.recompress(Codec::None, 1 << 20).unwrap();
+    let compressed = builder.finish().recompress(Codec::Gzip, usize::MAX).unwrap();
+    let length = compressed.len();
+    let kept = compressed.recompress(Codec::None, 1 << 20).unwrap();
     assert_eq!((kept.codec(), kept.len()), (Codec::Gzip, length));
     assert_eq!(kept.recompress(Codec::None, 4 << 20).unwrap().codec(), Codec::None);
 }

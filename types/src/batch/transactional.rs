@@ -49,7 +49,7 @@ impl RecordBatch {
             record_count: 1,
             ..BatchHeader::EMPTY
         };
-        Self::new(header.with_producer(Some(producer.stamp(-1))), bytes)
+        Self::new(header.with_producer(Some(producer.with_sequence(-1))), bytes)
     }
 
     /// Whether the batch belongs to a transaction. A marker does.

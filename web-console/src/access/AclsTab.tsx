@@ -5,7 +5,7 @@ import { useSetState } from '@mantine/hooks';
 import { useMutation } from '@tanstack/react-query';
 import { Plus } from 'lucide-react';
 import { useState } from 'react';
-import { type AclDetail, type AclQuestion, type AlterAcls, alterAcls, call, checkAcl, listAcls, useCaller, useChange } from '../api';
+import { type AclDetail, type AclCheck, type AlterAcls, alterAcls, call, checkAcl, listAcls, useCaller, useChange } from '../api';
 import { t } from '../lib/text';
 import { useDialog } from '../lib/url';
 import { Dialog } from '../ui/Dialog';
@@ -135,7 +135,7 @@ function RemoveDialog({ acl }: { acl: AclDetail }) {
 function Check() {
   const check = useMutation({
     mutationFn: (form: HTMLFormElement) => {
-      const body = Object.fromEntries([...new FormData(form)].filter(([, value]) => value)) as unknown as AclQuestion;
+      const body = Object.fromEntries([...new FormData(form)].filter(([, value]) => value)) as unknown as AclCheck;
       return call(checkAcl({ body }));
     },
   });

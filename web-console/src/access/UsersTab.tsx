@@ -152,7 +152,7 @@ function FailedLogins() {
 }
 
 function Usage() {
-  const amount = (pool: string, value: number) => (pool.endsWith('_bytes') ? bytes(value) : count(value));
+  const amount = (resource: string, value: number) => (resource.endsWith('_bytes') ? bytes(value) : count(value));
   return (
     <List
       title={t('Shares')}
@@ -160,9 +160,9 @@ function Usage() {
       load={() => call(listUsage({ query }))}
       columns={[
         principalColumn(),
-        { title: t('Pool'), cell: (row) => <span className="breaks">{row.pool}</span> },
-        { title: t('Held'), isNumber: true, cell: (row) => amount(row.pool, row.used) },
-        { title: t('Limit now'), isNumber: true, isMinor: true, cell: (row) => amount(row.pool, row.limit) },
+        { title: t('Resource'), cell: (row) => <span className="breaks">{row.resource}</span> },
+        { title: t('Held'), isNumber: true, cell: (row) => amount(row.resource, row.used) },
+        { title: t('Limit now'), isNumber: true, isMinor: true, cell: (row) => amount(row.resource, row.limit) },
       ]}
     />
   );

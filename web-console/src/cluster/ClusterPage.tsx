@@ -11,14 +11,14 @@ import { useDialog } from '../lib/url';
 import { CopyMenu } from '../ui/Copy';
 import { Amount, DataTable } from '../ui/DataTable';
 import { Loaded } from '../ui/Failure';
-import { Figures, Page, Section } from '../ui/Page';
+import { Stats, Page, Section } from '../ui/Page';
 import { Faults } from './Faults';
-import { Healthy, Troubles } from './Health';
+import { Healthy, Problems } from './Health';
 import { ElectDialog, SpreadButtons } from './leaders';
 import { SpreadDialog } from './moveDialogs';
 import { Moves, useMoves } from './Moves';
 import { Disk, DrainDialog, isDrained, NodeState, ReplaceDialog, useBrokers } from './nodes';
-import { nodeTroubles } from './troubles';
+import { nodeProblems } from './problems';
 
 export function ClusterPage() {
   const cluster = useQuery(clusterQuery);
@@ -66,14 +66,14 @@ function Cluster({ cluster, stats }: { cluster: ClusterDetail; stats: ClusterSta
     if (isDrained(row)) return button('undrain', t('Undrain'));
     return isCluster && row.roles.includes('broker') && row.state === 'online' && button('drain', t('Drain'));
   };
-  const troubles = nodeTroubles(cluster);
+  const problems = nodeProblems(cluster);
   const chosen = rows.find((row) => String(row.node_id) === id);
   return (
     <>
-      {troubles.length + cluster.health.fault_count === 0 && <Healthy />}
-      <Troubles troubles={troubles} />
+      {problems.length + cluster.health.fault_count === 0 && <Healthy />}
+      <Problems problems={problems} />
       <Faults health={cluster.health} />
-      <Figures
+      <Stats
         items={[
           [t('Nodes'), count(rows.length)],
           [t('Topics'), count(stats.topic_count)],

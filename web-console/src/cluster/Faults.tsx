@@ -6,7 +6,7 @@ import type { Health } from '../api';
 import { time } from '../lib/format';
 import { t } from '../lib/text';
 import { TopicLink } from '../ui/Page';
-import { describeFault } from './troubles';
+import { describeFault } from './problems';
 
 export function Faults({ health, limit = 100 }: { health: Health; limit?: number }) {
   const shown = health.faults.slice(0, limit).map((fault) => ({ ...fault, ...describeFault(fault) }));

@@ -7,12 +7,12 @@ import { CircleCheck, TriangleAlert } from 'lucide-react';
 import { clusterQuery, isForbidden } from '../api';
 import { t } from '../lib/text';
 import { ALERT_COLOURS, Status } from '../ui/Status';
-import { clusterTroubles, type Trouble } from './troubles';
+import { clusterProblems, type HealthProblem } from './problems';
 
 export function HealthLink() {
   const { data, error } = useQuery(clusterQuery);
   if (isForbidden(error) || !(data || error)) return null;
-  const [worst, ...others] = data && !error ? clusterTroubles(data) : [{ tone: 'neutral', title: t('Health unknown') } as const];
+  const [worst, ...others] = data && !error ? clusterProblems(data) : [{ tone: 'neutral', title: t('Health unknown') } as const];
   return (
     <Link to="/" className="health">
       <Status tone={worst?.tone ?? 'good'}>
@@ -31,8 +31,8 @@ export function Healthy() {
   );
 }
 
-export function Troubles({ troubles }: { troubles: Trouble[] }) {
-  return troubles.map(({ tone, title, reason, next, link }, index) => (
+export function Problems({ problems }: { problems: HealthProblem[] }) {
+  return problems.map(({ tone, title, reason, next, link }, index) => (
     <Alert key={index} color={ALERT_COLOURS[tone]} icon={<TriangleAlert />} title={title} py="sm">
       <Text size="sm">{reason}</Text>
       <Text size="sm" mt={4}>

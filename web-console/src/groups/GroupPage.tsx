@@ -25,7 +25,7 @@ import { CopyMenu } from '../ui/Copy';
 import { Amount, DataTable } from '../ui/DataTable';
 import { Dialog, notify } from '../ui/Dialog';
 import { Loaded } from '../ui/Failure';
-import { Figures, Page, Section, TopicLink } from '../ui/Page';
+import { Stats, Page, Section, TopicLink } from '../ui/Page';
 import { ResetDialog } from './ResetDialog';
 import { ALERT_COLOURS } from '../ui/Status';
 import { trend } from './trend';
@@ -83,7 +83,7 @@ function Summary({ group, history }: { group: GroupDetail; history: GroupHistory
       <Alert role="status" color={ALERT_COLOURS[tone]} title={summary}>
         {reason} {next}
       </Alert>
-      <Figures
+      <Stats
         items={[
           [t('Lag'), count(group.lag_records)],
           [t('Oldest unread'), group.lag_seconds === undefined ? '–' : duration(group.lag_seconds)],
@@ -148,7 +148,7 @@ function Members({ group }: { group: GroupDetail }) {
                     {`Kafka ${row.kafka_protocol}`}
                   </Badge>
                 )}
-                {row.held && (
+                {row.away && (
                   <Badge variant="light" tt="none">
                     {t('Away')}
                   </Badge>

@@ -10,7 +10,6 @@ export const access = {
   'With a token': '使用令牌',
   User: '用户',
   Shares: '份额',
-  Pool: '资源池',
   Held: '已占用',
   'Limit now': '当前上限',
   Password: '密码',

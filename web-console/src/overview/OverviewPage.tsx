@@ -13,9 +13,9 @@ import {
   listTopicStats,
   useCaller,
 } from '../api';
-import { Healthy, Troubles } from '../cluster/Health';
+import { Healthy, Problems } from '../cluster/Health';
 import { Disk, diskUse, NEARLY_FULL, NodeState } from '../cluster/nodes';
-import { clusterTroubles, largestTopics, type Trouble } from '../cluster/troubles';
+import { clusterProblems, largestTopics, type HealthProblem } from '../cluster/problems';
 import { bytes } from '../lib/format';
 import { curl } from '../lib/shell';
 import { t } from '../lib/text';
@@ -24,23 +24,23 @@ import { Copyable } from '../ui/Copy';
 import { Loaded } from '../ui/Failure';
 import { Page, Section } from '../ui/Page';
 import { Status } from '../ui/Status';
-import { GroupBacklog, QueueBacklog, useBacklogTroubles } from './backlogs';
+import { GroupBacklog, QueueBacklog, useBacklogProblems } from './backlogs';
 import { Changes } from './Changes';
 
 export function OverviewPage() {
   const cluster = useQuery(clusterQuery);
   const stats = useQuery(clusterStatsQuery);
   const topics = useQuery({ queryKey: ['any-topic'], queryFn: () => call(listTopicStats({ query: { limit: 1 } })) });
-  const backlogs = useBacklogTroubles();
+  const backlogs = useBacklogProblems();
   if (isForbidden(cluster.error)) return <Navigate to="/topics" replace />;
   return (
     <Page title={t('Overview')}>
       <Loaded query={cluster}>
         {(cluster) => {
-          const all = [...clusterTroubles(cluster), ...diskTroubles(cluster, stats.data), ...backlogs];
+          const all = [...clusterProblems(cluster), ...diskProblems(cluster, stats.data), ...backlogs];
           return (
             <>
-              {all.length === 0 ? <Healthy /> : <Troubles troubles={all} />}
+              {all.length === 0 ? <Healthy /> : <Problems problems={all} />}
               {topics.data?.total === 0 && <FirstRecord />}
               <Nodes cluster={cluster} stats={stats.data} />
             </>
@@ -60,7 +60,7 @@ export function OverviewPage() {
 const isFull = ({ health }: ClusterDetail, id: number) => health.faults.some((fault) => fault.code === 'disk-full' && fault.node_id === id);
 
 /** The disks that are nearly full, and have no fault yet. */
-function diskTroubles(cluster: ClusterDetail, stats?: ClusterStats): Trouble[] {
+function diskProblems(cluster: ClusterDetail, stats?: ClusterStats): HealthProblem[] {
   const nodes = stats?.nodes.filter((node) => (diskUse(node) ?? 0) >= NEARLY_FULL && !isFull(cluster, node.node_id)) ?? [];
   return nodes.map((node) => ({
     tone: 'warning',

@@ -15,7 +15,7 @@ import { CopyMenu } from '../ui/Copy';
 import { DataTable } from '../ui/DataTable';
 import { Dialog, notify } from '../ui/Dialog';
 import { Failure, Loaded } from '../ui/Failure';
-import { Figures, Page, Section, TopicLink } from '../ui/Page';
+import { Stats, Page, Section, TopicLink } from '../ui/Page';
 import { QueueRecords, Shortened } from './QueueRecords';
 import { QueueState, recordStates } from './state';
 
@@ -81,7 +81,7 @@ function Summary({ queue, status }: Props) {
           {t('Not delivered: {lost} deleted by their topic, {expired} expired, {compacted} compacted.', { lost, expired, compacted })}
         </Alert>
       )}
-      <Figures
+      <Stats
         items={[
           [t('State'), <QueueState queue={{ ...queue, status }} />],
           [t('Ready'), count(status.ready + status.unread)],
@@ -113,7 +113,7 @@ function Rates({ status, at }: { status: QueueStatus; at: number }) {
         format={compact}
         series={[
           [t('Ready'), (it) => it.ready + it.unread],
-          [t('Behind their key'), (it) => it.waiting],
+          [t('Blocked by key'), (it) => it.blocked],
         ]}
       />
       <Chart

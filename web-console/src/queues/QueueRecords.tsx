@@ -23,7 +23,7 @@ import { Empty, Failure, Loaded } from '../ui/Failure';
 import { Section } from '../ui/Page';
 import { recordStates } from './state';
 
-const STATES = ['dead', 'ready', 'timed', 'leased', 'waiting', 'dying'] as const;
+const STATES = ['dead', 'ready', 'delayed', 'leased', 'blocked', 'dead_lettering'] as const;
 const TEXT_MAX = 200;
 
 type Choice = 'redrive' | 'discard';
@@ -119,7 +119,7 @@ function columnsOf(state: string): Column<QueuedRecord>[] {
   const reason = (row: QueuedRecord) =>
     state === 'dead' ? row.headers?.find((header) => header.name === '__dlq.errors.message')?.value : row.error;
   const more: Record<string, Column<QueuedRecord>> = {
-    timed: {
+    delayed: {
       title: t('Due'),
       isMinor: true,
       cell: (row) => <span className="whole">{row.due_at ? time(row.due_at).slice(0, 19) : '–'}</span>,

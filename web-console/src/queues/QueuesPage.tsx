@@ -72,7 +72,7 @@ export function QueuesPage() {
 }
 
 function columns(): Column<QueueDetail>[] {
-  const figure = (title: string, of: (status: QueueStatus) => number | undefined, isMinor = true, format = count) => ({
+  const statColumn = (title: string, of: (status: QueueStatus) => number | undefined, isMinor = true, format = count) => ({
     title,
     isMinor,
     isNumber: true,
@@ -88,12 +88,12 @@ function columns(): Column<QueueDetail>[] {
     { title: t('Queue'), cell: (row) => <QueueLink queue={row.name} /> },
     { title: t('State'), cell: (row) => <QueueState queue={row} /> },
     { title: t('Topics'), isMinor: true, cell: topics },
-    figure(t('Ready'), (it) => it.ready + it.unread, false),
-    figure(t('Behind their key'), (it) => it.waiting),
-    figure(t('Delayed'), (it) => it.timed),
-    figure(t('Leased'), (it) => it.leased),
-    figure(t('Dead letters'), (it) => it.dead + it.dying),
-    figure(t('Oldest ready'), (it) => it.oldest_ready_seconds, true, duration),
+    statColumn(t('Ready'), (it) => it.ready + it.unread, false),
+    statColumn(t('Blocked by key'), (it) => it.blocked),
+    statColumn(t('Delayed'), (it) => it.delayed),
+    statColumn(t('Leased'), (it) => it.leased),
+    statColumn(t('Dead letters'), (it) => it.dead + it.dead_lettering),
+    statColumn(t('Oldest ready'), (it) => it.oldest_ready_seconds, true, duration),
   ];
 }
 

@@ -12,9 +12,9 @@ export function QueueState({ queue: { paused, status } }: { queue: QueueDetail }
 
 export const recordStates = (): Record<string, string> => ({
   ready: t('Ready'),
-  waiting: t('Behind their key'),
-  timed: t('Delayed'),
+  blocked: t('Blocked by key'),
+  delayed: t('Delayed'),
   leased: t('Leased'),
-  dying: t('Dying'),
+  dead_lettering: t('Being dead-lettered'),
   dead: t('Dead letters'),
 });

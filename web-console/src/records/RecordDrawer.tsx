@@ -16,7 +16,7 @@ import { CopyMenu } from '../ui/Copy';
 import { DataTable } from '../ui/DataTable';
 import { useReturnedFocus } from '../ui/Dialog';
 import { Empty, Failure, Loaded } from '../ui/Failure';
-import { Figures } from '../ui/Page';
+import { Stats } from '../ui/Page';
 import { asNumber } from './decode';
 import { describeGroupRecord } from './groupRecord';
 import { fetchRow, idOf, parseId, type Row, search, valueBytes } from './record';
@@ -125,7 +125,7 @@ function Detail({ row }: { row: Row }) {
         )}
       </Group>
       <Failure error={around.error} />
-      <Figures
+      <Stats
         items={[
           [
             t('Key'),

@@ -7,7 +7,7 @@ import { bytes, count, perSecond } from '../lib/format';
 import { t } from '../lib/text';
 import { TrafficCharts } from '../ui/Chart';
 import { Loaded } from '../ui/Failure';
-import { Figures, Section } from '../ui/Page';
+import { Stats, Section } from '../ui/Page';
 import { describeValue } from '../configs/known';
 import { Partitions } from './Partitions';
 import { hasMarkers, offsetCount, sizeBytes, useTopic } from './topic';
@@ -20,7 +20,7 @@ export function OverviewTab() {
   const isDeleting = topic.config['cleanup.policy']?.value.includes('delete');
   return (
     <>
-      <Figures
+      <Stats
         items={[
           [t(hasMarkers(topic) ? 'Offsets' : 'Records'), count(offsetCount(topic))],
           [t('Size'), bytes(sizeBytes(topic))],

@@ -42,9 +42,9 @@ export function Page({ title, parent, mark, actions, children }: Props) {
   );
 }
 
-export function Figures({ items }: { items: [label: string, value: ReactNode][] }) {
+export function Stats({ items }: { items: [label: string, value: ReactNode][] }) {
   return (
-    <dl className="figures panel">
+    <dl className="stats panel">
       {items.map(([label, value]) => (
         <div key={label}>
           <dt>{label}</dt>

@@ -8,9 +8,9 @@ mod cluster;
 mod dispatch;
 mod groups;
 mod offsets;
+mod permissions;
 mod records;
 mod refusal;
-mod rights;
 mod shares;
 mod transactions;
 

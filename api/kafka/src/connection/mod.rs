@@ -1,9 +1,9 @@
 //! Accepts connections, and gives each its own task.
 
 mod closed;
-mod conversation;
 mod frames;
 mod meters;
+mod request_loop;
 mod sender;
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,8 +19,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, timeout};
 
 use self::closed::Closed;
-use self::conversation::{Conversation, LOGIN_TIMEOUT};
 use self::meters::Meters;
+use self::request_loop::{LOGIN_TIMEOUT, RequestLoop};
 use crate::config::KafkaConfig;
 use crate::context::Connection;
 
@@ -54,7 +54,7 @@ impl Server {
             let Ok(address) = stream.peer_addr() else { return };
             let served = tokio::select! {
                 biased;
-                served = Box::pin(self.converse(stream, number, accepted_at, guard.clone())) => served,
+                served = Box::pin(self.serve_requests(stream, number, accepted_at, guard.clone())) => served,
                 () = async { while guard.shutdown().await < ShutdownStage::Aborting {} } => Ok(()),
             };
 
@@ -65,7 +65,7 @@ impl Server {
         })
     }
 
-    async fn converse(
+    async fn serve_requests(
         &self,
         stream: TcpStream,
         number: u64,
@@ -84,6 +84,6 @@ impl Server {
             closing: OnceLock::new(),
             share_session: Default::default(),
         });
-        Conversation::new(&self.config, &self.meters, &connection, stream).run(guard).await
+        RequestLoop::new(&self.config, &self.meters, &connection, stream).run(guard).await
     }
 }

@@ -3,8 +3,8 @@
 mod fetch;
 mod fetch_response;
 pub mod fields;
-mod passes;
 mod produce;
+mod verification;
 
 pub(crate) use self::fetch::{FetchState, fetch};
 pub(crate) use self::produce::produce;

@@ -17,7 +17,7 @@ use tidegate_types::{BatchError, BatchHeader, Codec, Timestamp};
 use super::fields::{duration, partition, storage_code};
 use crate::context::Context;
 use crate::errors::{code, count_for_partition, message};
-use crate::records::passes::Passes;
+use crate::records::verification::RequestGuards;
 
 /// The first versions whose clients know the error of a disk, and zstd.
 const STORAGE_ERROR_VERSION: i16 = 4;
@@ -31,7 +31,7 @@ pub(crate) async fn produce(
     request: ProduceRequest,
     memory: &Arc<Permits>,
 ) -> BoxFuture<'static, ProduceResponse> {
-    let passes = Passes::of(context, &request).await;
+    let guards = RequestGuards::of(context, &request).await;
     let acks = match request.acks {
         0 => Ok(Acks::None),
         1 => Ok(Acks::Leader),
@@ -46,7 +46,7 @@ pub(crate) async fn produce(
         let topic = topic.and_then(|topic| acks.map(|_| topic));
         let answer = |part: PartitionProduceData| {
             let answer = PartitionProduceResponse::default().with_index(part.index).with_base_offset(-1);
-            let batch = topic.clone().and_then(|topic| sent_batch(context, &passes, &data.name, topic, part));
+            let batch = topic.clone().and_then(|topic| sent_batch(context, &guards, &data.name, topic, part));
             answer.with_error_code(batch.map(|batch| sent.push(batch)).err().unwrap_or(0))
         };
         let answers = data.partition_data.into_iter().map(answer).collect();
@@ -85,7 +85,7 @@ pub(crate) async fn produce(
 
 fn sent_batch(
     context: &Context,
-    passes: &Passes,
+    guards: &RequestGuards,
     name: &str,
     topic: WritableTopic,
     part: PartitionProduceData,
@@ -94,7 +94,7 @@ fn sent_batch(
     if context.version < ZSTD_VERSION && BatchHeader::parse(&bytes).is_ok_and(|header| header.codec() == Codec::Zstd) {
         return Err(Kafka::UnsupportedCompressionType.code());
     }
-    Ok(SentBatch { topic, partition: partition(part.index), bytes, pass: passes.get(name, part.index)? })
+    Ok(SentBatch { topic, partition: partition(part.index), bytes, guard: guards.get(name, part.index)? })
 }
 
 async fn acknowledge(answer: &mut PartitionProduceResponse, batch: QueuedBatch) {

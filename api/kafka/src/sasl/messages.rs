@@ -6,23 +6,25 @@ use base64::engine::general_purpose::STANDARD;
 use tidegate_listener::auth::Credential;
 
 /// A credential, and the user as which the client wants to act. An empty name means the credential's own.
-pub(super) struct Presented<'m> {
+pub(super) struct SaslCredential<'m> {
     pub(super) acts_as: String,
     pub(super) credential: Credential<'m>,
 }
 
-pub(super) fn plain(message: &str) -> Option<Presented<'_>> {
+pub(super) fn plain(message: &str) -> Option<SaslCredential<'_>> {
     let (acts_as, rest) = message.split_once('\0')?;
     let (user, password) = rest.split_once('\0')?;
     // Some clients always repeat the user, whose name does not matter beside an API key.
     let acts_as = if acts_as == user { "" } else { acts_as };
-    Some(Presented { acts_as: acts_as.to_owned(), credential: Credential::Password { user, password } })
+    Some(SaslCredential { acts_as: acts_as.to_owned(), credential: Credential::Password { user, password } })
 }
 
-pub(super) fn bearer(message: &str) -> Option<Presented<'_>> {
+pub(super) fn bearer(message: &str) -> Option<SaslCredential<'_>> {
     let (acts_as, pairs) = split_header(message)?;
     let (scheme, token) = pairs.split('\x01').find_map(|pair| pair.strip_prefix("auth="))?.split_once(' ')?;
-    scheme.eq_ignore_ascii_case("bearer").then(|| Presented { acts_as, credential: Credential::Token(token.trim()) })
+    scheme
+        .eq_ignore_ascii_case("bearer")
+        .then(|| SaslCredential { acts_as, credential: Credential::Token(token.trim()) })
 }
 
 /// The authorization id of a GS2 header without channel binding (RFC 5801), and the rest of the message.

@@ -2,10 +2,10 @@
 
 /// The elements of all arrays and the tagged fields of one request.
 pub(super) const ELEMENTS_MAX: usize = 200_000;
-const CUT_SHORT: Fault = "a field is longer than the rest of the frame";
+const CUT_SHORT: LayoutError = "a field is longer than the rest of the frame";
 
 /// What is wrong with a request.
-pub(super) type Fault = &'static str;
+pub(super) type LayoutError = &'static str;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Kind {
@@ -78,7 +78,7 @@ impl Field {
 
 /// A position in a frame.
 #[derive(Debug, Default)]
-pub(super) struct Walk<'f> {
+pub(super) struct FrameCursor<'f> {
     pub(super) rest: &'f [u8],
     pub(super) version: i16,
     /// Whether lengths are varints, and structures end with tagged fields (KIP-482).
@@ -86,20 +86,20 @@ pub(super) struct Walk<'f> {
     pub(super) elements: usize,
 }
 
-impl<'f> Walk<'f> {
-    pub(super) fn fixed<const N: usize>(&mut self) -> Result<[u8; N], Fault> {
+impl<'f> FrameCursor<'f> {
+    pub(super) fn fixed<const N: usize>(&mut self) -> Result<[u8; N], LayoutError> {
         self.take(N)?.try_into().map_err(|_| CUT_SHORT)
     }
 
     /// Null counts as empty.
-    pub(super) fn text(&mut self) -> Result<&'f [u8], Fault> {
+    pub(super) fn text(&mut self) -> Result<&'f [u8], LayoutError> {
         let length =
             if self.is_flexible { self.length()? } else { nullable(i16::from_be_bytes(self.fixed()?).into())? };
         i16::try_from(length).map_err(|_| "a string has more than 32,767 bytes")?;
         self.take(length)
     }
 
-    pub(super) fn row(&mut self, fields: &[Field]) -> Result<(), Fault> {
+    pub(super) fn row(&mut self, fields: &[Field]) -> Result<(), LayoutError> {
         let version = self.version;
         let present = || fields.iter().filter(move |field| field.is_in(version));
         present().filter(|field| field.tag.is_none()).try_for_each(|field| self.value(field.kind))?;
@@ -120,7 +120,7 @@ impl<'f> Walk<'f> {
         Ok(())
     }
 
-    fn value(&mut self, kind: Kind) -> Result<(), Fault> {
+    fn value(&mut self, kind: Kind) -> Result<(), LayoutError> {
         match kind {
             Kind::Fixed(bytes) => self.take(bytes).map(drop),
             Kind::Text => self.text().map(drop),
@@ -136,17 +136,17 @@ impl<'f> Walk<'f> {
         }
     }
 
-    fn array(&mut self, of: Kind) -> Result<(), Fault> {
+    fn array(&mut self, of: Kind) -> Result<(), LayoutError> {
         let length = self.length()?;
         (0..self.count(length)?).try_for_each(|_| self.value(of))
     }
 
-    fn count(&mut self, elements: usize) -> Result<usize, Fault> {
+    fn count(&mut self, elements: usize) -> Result<usize, LayoutError> {
         self.elements = self.elements.saturating_add(elements);
         if self.elements > ELEMENTS_MAX { Err("it has more than 200,000 elements") } else { Ok(elements) }
     }
 
-    fn length(&mut self) -> Result<usize, Fault> {
+    fn length(&mut self) -> Result<usize, LayoutError> {
         if self.is_flexible {
             Ok(self.varint()?.saturating_sub(1))
         } else {
@@ -154,7 +154,7 @@ impl<'f> Walk<'f> {
         }
     }
 
-    fn varint(&mut self) -> Result<usize, Fault> {
+    fn varint(&mut self) -> Result<usize, LayoutError> {
         let mut value = 0;
         for shift in [0, 7, 14, 21, 28] {
             let [byte] = self.fixed()?;
@@ -169,11 +169,11 @@ impl<'f> Walk<'f> {
         Err("a varint has more than 32 bits")
     }
 
-    fn take(&mut self, bytes: usize) -> Result<&'f [u8], Fault> {
+    fn take(&mut self, bytes: usize) -> Result<&'f [u8], LayoutError> {
         self.rest.split_off(..bytes).ok_or(CUT_SHORT)
     }
 }
 
-fn nullable(length: i32) -> Result<usize, Fault> {
+fn nullable(length: i32) -> Result<usize, LayoutError> {
     if length == -1 { Ok(0) } else { usize::try_from(length).map_err(|_| "a length is negative") }
 }

@@ -5,7 +5,7 @@ use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::{Decodable, StrBytes};
 
 use super::apis::APIS;
-use super::layout::{Fault, Walk};
+use super::layout::{FrameCursor, LayoutError};
 
 /// About the memory for one decoded element and its part of the response.
 const ELEMENT_BYTES: usize = 256;
@@ -40,11 +40,11 @@ pub struct Request {
 impl Request {
     /// Validates a frame without its length. Bytes after the last field are ignored, as by Kafka.
     pub fn of(frame: &Bytes) -> Result<Self, WireError> {
-        let mut walk = Walk { rest: frame, ..Walk::default() };
+        let mut walk = FrameCursor { rest: frame, ..FrameCursor::default() };
         let key = i16::from_be_bytes(walk.fixed().map_err(|_| WireError::Unnamed)?);
         let version = i16::from_be_bytes(walk.fixed().map_err(|_| WireError::Unnamed)?);
         let api = APIS.iter().find(|api| api.key as i16 == key).ok_or(WireError::Unknown { key, version })?;
-        let malformed = |fault: Fault| WireError::Malformed { key: api.key, version, reason: fault.to_owned() };
+        let malformed = |fault: LayoutError| WireError::Malformed { key: api.key, version, reason: fault.to_owned() };
 
         let correlation_id = i32::from_be_bytes(walk.fixed().map_err(malformed)?);
         if !api.versions.contains(&version) {
@@ -93,7 +93,7 @@ impl Request {
         };
 
         // The body is valid, and begins with the group, the member and some numbers.
-        let mut walk = Walk { rest: &self.body, is_flexible: true, ..Walk::default() };
+        let mut walk = FrameCursor { rest: &self.body, is_flexible: true, ..FrameCursor::default() };
         let _ = walk.text().and(walk.text());
         let flags = self.body.len() - walk.rest.len() + number_bytes;
         ([&self.body[..flags], &self.body[flags + flag_bytes..]].concat().into(), 1)

@@ -72,7 +72,7 @@ fn nesting_is_bounded() {
 
 /// Escapes are decoded. A lone surrogate is an error.
 #[test]
-fn strings_are_unpacked() {
+fn strings_are_unescaped() {
     let string = |text: &str| Scanner::new(text, 1).string("").map(Cow::into_owned);
     assert_eq!(string(r#""a\u0000\ud83d\ude00\n/\/""#).unwrap(), "a\0😀\n//");
     assert!(matches!(Scanner::new("\"plain 订\"", 1).string(""), Ok(Cow::Borrowed("plain 订"))));

@@ -41,7 +41,7 @@ impl LineForm {
             Self::Record(unknown) => {
                 let record = JsonRecord::read_whole(&mut scanner, unknown).map_err(unreadable)?;
                 match record.as_new(&record.headers()) {
-                    Ok(new) => return produce.push_timed(&new, record.timing).map_err(refused),
+                    Ok(new) => return produce.push_scheduled(&new, record.timing).map_err(refused),
                     Err(error) => error,
                 }
             }

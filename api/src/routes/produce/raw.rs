@@ -215,7 +215,7 @@ fn submit(
     }
     let refused = |error| produce_problem(error, form_of(record.is_batch()));
     let mut push = |value: &RawValue<'_>| {
-        produce.push_timed(&record.as_new(value, &record.headers(value)), timing).map_err(refused)
+        produce.push_scheduled(&record.as_new(value, &record.headers(value)), timing).map_err(refused)
     };
     if record.is_batch() {
         let mut events = Batch::new(utf8(body)?, json_depth)?;

@@ -130,10 +130,10 @@ async fn produce_values(
     let expected_offset = read_condition(query.expected_offset, waiting.acks, '?')?;
     let options = ProduceOptions { identity, partition, expected_offset, ..waiting.options() };
     match read(&state, &parts, body, stated, &fields, &options).await? {
-        Arrival::Whole(layout, text, _permit) => {
+        ReceivedBody::Whole(layout, text, _permit) => {
             write_values(&state, &topic, options, waiting, ValueBody { text, layout, fields }).await
         }
-        Arrival::Lines(layout, lines) => {
+        ReceivedBody::Lines(layout, lines) => {
             let form = if layout == BodyLayout::Text { LineForm::Text(fields) } else { LineForm::Value(fields) };
             write_lines(state, &parts, *lines, LineStream { topic, options, waiting, form }).await
         }
@@ -148,7 +148,7 @@ fn is_cloud_event(headers: &HeaderMap) -> bool {
 }
 
 /// How a body arrives.
-enum Arrival {
+enum ReceivedBody {
     /// It has arrived completely.
     Whole(BodyLayout, Bytes, BodyMemory),
     /// Its lines are still arriving.
@@ -163,7 +163,7 @@ async fn read(
     stated: Option<BodyLayout>,
     fields: &EventFields,
     options: &ProduceOptions,
-) -> Result<Arrival, ApiError> {
+) -> Result<ReceivedBody, ApiError> {
     // Only JSON has keys and timestamps.
     let stated = if stated == Some(BodyLayout::Text) && !fields.is_empty() { None } else { stated };
     let layout = |is_json: bool| match stated {
@@ -181,11 +181,11 @@ async fn read(
             _ => error,
         })?;
         let text = text.slice_ref(without_bom(&text));
-        return Ok(Arrival::Whole(layout(matches!(JsonStart::of(&text), JsonStart::Json(_))), text, permit));
+        return Ok(ReceivedBody::Whole(layout(matches!(JsonStart::of(&text), JsonStart::Json(_))), text, permit));
     }
     let mut lines = read_lines(state, parts, body, options)?;
     if stated.is_some() {
-        return Ok(Arrival::Lines(layout(false), Box::new(lines)));
+        return Ok(ReceivedBody::Lines(layout(false), Box::new(lines)));
     }
     let gateway = state.gateway()?;
     let first = tokio::select! {
@@ -194,9 +194,9 @@ async fn read(
     };
     if first == Some(b'[') {
         let (text, permit) = lines.rest().await?;
-        return Ok(Arrival::Whole(BodyLayout::Json, text.slice_ref(without_bom(&text)), permit));
+        return Ok(ReceivedBody::Whole(BodyLayout::Json, text.slice_ref(without_bom(&text)), permit));
     }
-    Ok(Arrival::Lines(layout(first.is_some()), Box::new(lines)))
+    Ok(ReceivedBody::Lines(layout(first.is_some()), Box::new(lines)))
 }
 
 /// What the body consists of, by its media type; `None` if the type does not say it.

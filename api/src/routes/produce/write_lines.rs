@@ -35,7 +35,7 @@ use crate::connection::{IdleAllowed, RequestConnection};
 use crate::error::ApiError;
 use crate::produce::problem::produce_problem;
 use crate::produce::submit::AckOptions;
-use crate::request::{BodyLines, Cut, Lines, is_utf16, without_bom};
+use crate::request::{BodyLines, Lines, SplitRule, is_utf16, without_bom};
 use crate::state::ApiState;
 
 /// Lines of a piece. After a failure, it is unknown of at most one piece whether it was written.
@@ -64,7 +64,7 @@ pub(super) fn read_lines(
     body: Body,
     options: &ProduceOptions,
 ) -> Result<BodyLines, ApiError> {
-    let cut = if options.identity.is_none() { Cut::Arrived } else { Cut::Counted };
+    let cut = if options.identity.is_none() { SplitRule::Arrived } else { SplitRule::Counted };
     BodyLines::new(state, &parts.headers, body, cut)
 }
 

@@ -22,7 +22,7 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::auth::revocation::RightsWatch;
+use crate::auth::revocation::PermissionsWatch;
 use crate::error::ApiError;
 use crate::filter::with_filter_fields;
 use crate::headers::REQUEST_ID;
@@ -32,7 +32,7 @@ use crate::live::feed::{Effect, Feed, Framing, MESSAGE_BYTES_MAX, MESSAGE_BYTES_
 use crate::live::frames;
 use crate::live::reader::{ReadOptions, Round};
 use crate::live::schemas::{OkFrame, PingFrame, ReconnectFrame};
-use crate::live::start::{LiveStart, Place};
+use crate::live::start::{LiveStart, NamedStart};
 use crate::records::write_json::{ValueFormat, ValueShape};
 use crate::request::{Query, TopicPath, is_json_lines, require_range};
 use crate::response::counted_body::counted;
@@ -72,7 +72,7 @@ with_filter_fields! {
         /// Begin at the `earliest` record, at the end (`latest`, the default), or with the latest record of each key
         /// (`state`).
         #[param(nullable = false, inline)]
-        at: Option<Place>,
+        at: Option<NamedStart>,
         /// Begin after the frame that had this cursor.
         #[param(nullable = false)]
         cursor: Option<String>,
@@ -143,7 +143,7 @@ async fn follow_topic(
     let cursor = feed.cursor(false);
     let body = StreamBody {
         feed: Some(feed),
-        rights: RightsWatch::default(),
+        permissions: PermissionsWatch::default(),
         gateway,
         request_id,
         path: uri.path().to_owned(),
@@ -236,7 +236,7 @@ fn parse_partitions(text: &str) -> Option<BTreeSet<u32>> {
 struct StreamBody {
     /// `None` after the last frame.
     feed: Option<Feed>,
-    rights: RightsWatch,
+    permissions: PermissionsWatch,
     gateway: Gateway,
     request_id: String,
     path: String,
@@ -249,18 +249,18 @@ struct StreamBody {
 impl StreamBody {
     async fn next(&mut self) -> Option<Bytes> {
         let feed = self.feed.as_mut()?;
-        let rights = &mut self.rights;
+        let permissions = &mut self.permissions;
         let gateway = &self.gateway;
         let next = poll_fn(|context| {
-            if rights.is_due(gateway, context) {
-                feed.check_rights()?;
+            if permissions.is_due(gateway, context) {
+                feed.check_permissions()?;
             }
             feed.poll_frame(context, UNLIMITED, &mut Round::default())
         });
         let frame = tokio::select! {
             biased;
             () = self.gateway.until_draining() => return Some(self.end(&ReconnectFrame { after_ms: 1_000, reason: "draining" })),
-            () = self.gateway.until_unconfirmed() => Err(Error::Unconfirmed.into()),
+            () = self.gateway.until_lease_expires() => Err(Error::NodeLeaseExpired.into()),
             frame = next => frame,
             () = tokio::time::sleep(HEARTBEAT) => return Some(self.heartbeat()),
         };

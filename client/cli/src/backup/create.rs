@@ -25,7 +25,7 @@ use tokio::time::{Instant, sleep};
 use super::accounts::{self, AccountOptions};
 use super::download::{Download, offsets};
 use super::folder::Folder;
-use super::manifest::{Backup, GroupOffsets, Openness, PartitionBackup, TopicBackup, partition_name};
+use super::manifest::{AccessMode, Backup, GroupOffsets, PartitionBackup, TopicBackup, partition_name};
 use super::retry::{RetryLimit, unless};
 use super::seal::Key;
 use super::selection::{brokers, matching};
@@ -164,7 +164,7 @@ fn show(copied: &[TopicResult], output: &Output) -> Result<(), Failure> {
             [topic.new_records, topic.new_bytes, topic.records, topic.bytes, topic.groups as u64].map(Field::count);
         [topic.topic.as_str().into(), Field::number(topic.partitions)].into_iter().chain(numbers).collect()
     };
-    output.list(copied, |topic| topic.topic.clone(), |look| styled_table(look, &head, copied.iter().map(row)))
+    output.list(copied, |topic| topic.topic.clone(), |style| styled_table(style, &head, copied.iter().map(row)))
 }
 
 impl Run<'_> {
@@ -320,17 +320,17 @@ impl Run<'_> {
         }
 
         let access = if !accounts::is_open(client, retry).await? {
-            Openness::Closed
+            AccessMode::Closed
         } else if retry.call(async || client.list_users().await).await?.is_empty() {
-            Openness::Open
+            AccessMode::Open
         } else {
-            Openness::OpenWithAccounts
+            AccessMode::OpenWithAccounts
         };
-        if access == Openness::Closed && !groups::sees_all(client).await {
+        if access == AccessMode::Closed && !groups::sees_all(client).await {
             self.leave_out("the groups and queues that the caller may not describe".to_owned());
         }
         // Earlier runs may have saved the records of a cluster with accounts.
-        if access != Openness::Open || self.download.backup.access.is_none() {
+        if access != AccessMode::Open || self.download.backup.access.is_none() {
             self.download.backup.access = Some(access);
         }
         Ok(())
@@ -343,7 +343,7 @@ impl Run<'_> {
                 Ok(export) => backup.accounts = Some(accounts::save(&export, key, folder, backup)?),
                 Err(failure) => self.fail("the latest accounts", failure),
             }
-        } else if backup.access != Some(Openness::Open) && !options.without_accounts {
+        } else if backup.access != Some(AccessMode::Open) && !options.without_accounts {
             self.output
                 .warning("not in the backup: the present accounts; give --key-file, or --without-accounts to confirm");
         }

@@ -32,7 +32,7 @@ const CAUGHT_UP_RECORDS: u64 = 1_000;
 
 /// What a run has added to one topic.
 #[derive(Debug, Default)]
-pub(super) struct Added {
+pub(super) struct DownloadTotals {
     pub(super) records: u64,
     pub(super) bytes: u64,
 }
@@ -178,7 +178,7 @@ impl<'r> Download<'r> {
     }
 
     /// Copies the new records of a topic.
-    pub(super) async fn topic(&mut self, topic: &TopicDescription) -> Result<Added, Failure> {
+    pub(super) async fn topic(&mut self, topic: &TopicDescription) -> Result<DownloadTotals, Failure> {
         let config: BTreeMap<_, _> = topic
             .config
             .iter()
@@ -196,7 +196,7 @@ impl<'r> Download<'r> {
         let entry =
             TopicBackup { topic_id: topic.topic_id.clone(), config, partitions, ..before.cloned().unwrap_or_default() };
         self.backup.topics.insert(topic.name.clone(), entry);
-        let mut added = Added::default();
+        let mut added = DownloadTotals::default();
         for (partition, described) in topic.partitions.iter().enumerate() {
             let (earliest, latest) = offsets(topic, described)?;
             let target = SourcePartition { topic: &topic.name, partition, is_full_copy };
@@ -206,7 +206,7 @@ impl<'r> Download<'r> {
                 continue;
             }
             let start = if is_full_copy { PartitionBackup::from(earliest) } else { before.clone() };
-            let old = Added { records: start.records(), bytes: start.bytes() };
+            let old = DownloadTotals { records: start.records(), bytes: start.bytes() };
             self.partition(target, start, earliest, latest).await?;
             if is_full_copy {
                 self.catch_up(target, earliest, latest).await?;

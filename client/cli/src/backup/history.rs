@@ -43,9 +43,9 @@ pub(super) fn of(topic: &TopicBackup) -> TopicHistory {
             holes.extend(between_files(copy));
         }
 
-        let tombstone_floor = known.map_or(0, |known| known.tombstone_floor);
-        if tombstone_floor > 0 || !holes.is_empty() {
-            removed.push(RemovedRecords { partition, tombstone_floor, holes: joined(holes) });
+        let tombstone_horizon = known.map_or(0, |known| known.tombstone_horizon);
+        if tombstone_horizon > 0 || !holes.is_empty() {
+            removed.push(RemovedRecords { partition, tombstone_horizon, holes: joined(holes) });
         }
     }
     TopicHistory { logs, removed }

@@ -48,7 +48,7 @@ pub(super) struct Backup {
     /// The topics by name.
     pub(super) topics: BTreeMap<String, TopicBackup>,
     /// Whom the cluster has served; `None` until the first run has asked it.
-    pub(super) access: Option<Openness>,
+    pub(super) access: Option<AccessMode>,
     /// The configs that are set on the cluster.
     pub(super) cluster_config: BTreeMap<String, String>,
     /// The accounts of the last run that had a key.
@@ -76,7 +76,7 @@ pub(super) struct QueueBackup {
 /// Whom a cluster has served.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Openness {
+pub(super) enum AccessMode {
     /// Everybody. It had no accounts.
     Open,
     /// It had accounts, but the node of the backup needed no credential.

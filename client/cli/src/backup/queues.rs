@@ -10,7 +10,7 @@ use tidegate_transfer::failure::Failure;
 use tidegate_transfer::terminal::output::Output;
 use tidegate_types::ErrorCode;
 
-use super::manifest::{Backup, Openness, QueueBackup};
+use super::manifest::{AccessMode, Backup, QueueBackup};
 use super::retry::{RetryLimit, unless};
 
 /// All queues that the caller may describe. Those that it may not read are `None`.
@@ -230,7 +230,7 @@ impl<'r> QueueRestore<'r> {
                  check its endpoint"
             ));
         }
-        let lacks_user = settings.runs_as.is_none() && self.backup.access == Some(Openness::Closed);
+        let lacks_user = settings.runs_as.is_none() && self.backup.access == Some(AccessMode::Closed);
         let reason = if settings.push.is_some() && saved.credential_ended {
             Some("the credential that set up its pushes had ended: check its endpoint".to_owned())
         } else if settings.push.is_some() {

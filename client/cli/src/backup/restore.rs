@@ -19,7 +19,7 @@ use tidegate_types::topic_config::definition;
 use super::accounts::{self, AccountOptions};
 use super::folder::Folder;
 use super::groups::OffsetRestore;
-use super::manifest::{Backup, Openness, partition_name};
+use super::manifest::{AccessMode, Backup, partition_name};
 use super::queues::QueueRestore;
 use super::retry::{RetryLimit, unless};
 use super::selection::{brokers, matching};
@@ -49,12 +49,12 @@ struct Restored {
     /// The groups that have got their offsets.
     groups: usize,
     #[serde(skip)]
-    found: Found,
+    found: TargetState,
 }
 
 /// What the cluster has of a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Found {
+enum TargetState {
     Nothing,
     /// A topic with some records of the backup, or with none.
     Part,
@@ -66,7 +66,7 @@ enum Found {
 
 struct Plan<'b> {
     target: Target<'b>,
-    found: Found,
+    found: TargetState,
     /// Whether this run has closed the topic.
     is_closed: bool,
 }
@@ -117,7 +117,7 @@ pub(super) async fn run(
 
     let is_alone = is_whole && known.iter().all(|topic| topic.internal || names.contains(&topic.name));
     let topics = names.iter().map(String::as_str).filter(|name| new_name.is_none_or(|new| new == *name)).collect();
-    let closed = plans.iter().filter(|plan| plan.found != Found::All).map(|plan| plan.target.name).collect();
+    let closed = plans.iter().filter(|plan| plan.found != TargetState::All).map(|plan| plan.target.name).collect();
     let queues = QueueRestore { client, retry, output, backup, topics, closed };
     let queue_plans = queues.plan().await?;
     let cluster_config = run.plan_cluster_config(is_alone).await?;
@@ -152,15 +152,15 @@ fn show(restored: &[Restored], output: &Output) -> Result<(), Failure> {
     let head = ["TOPIC", "PARTITIONS", "RECORDS", "BYTES", "GROUPS", ""];
     let row = |one: &Restored| {
         let state = match one.found {
-            Found::Nothing => "restored",
-            Found::Part | Found::ShortOriginal => "completed",
-            Found::All => "was there",
+            TargetState::Nothing => "restored",
+            TargetState::Part | TargetState::ShortOriginal => "completed",
+            TargetState::All => "was there",
         };
         let numbers = [one.written_records, one.written_bytes, one.groups as u64].map(Field::count);
         let columns = [one.topic.as_str().into(), Field::number(one.partitions)].into_iter().chain(numbers);
         columns.chain([state.into()]).collect()
     };
-    output.list(restored, |topic| topic.topic.clone(), |look| styled_table(look, &head, restored.iter().map(row)))
+    output.list(restored, |topic| topic.topic.clone(), |style| styled_table(style, &head, restored.iter().map(row)))
 }
 
 impl Run<'_> {
@@ -175,9 +175,9 @@ impl Run<'_> {
     /// Refuses to give protected records to a node that serves everybody.
     async fn check_access(&self) -> Result<(), Failure> {
         let is_protected = match self.backup.access {
-            Some(Openness::Closed) => true,
-            Some(Openness::OpenWithAccounts) => !self.is_cluster(&self.backup.cluster_id),
-            Some(Openness::Open) | None => false,
+            Some(AccessMode::Closed) => true,
+            Some(AccessMode::OpenWithAccounts) => !self.is_cluster(&self.backup.cluster_id),
+            Some(AccessMode::Open) | None => false,
         };
         if is_protected && accounts::is_open(self.client, self.retry).await? {
             let reason = "the backup is of a cluster with accounts, and this node needs no credentials";
@@ -191,7 +191,7 @@ impl Run<'_> {
     /// The accounts to restore.
     fn chosen_accounts(&self, options: &AccountOptions, is_whole: bool) -> Result<Option<AccountExport>, Failure> {
         let export = options.key()?.map(|key| accounts::open(self.folder, self.backup, &key)).transpose()?;
-        let had_accounts = self.backup.access.is_some_and(|access| access != Openness::Open);
+        let had_accounts = self.backup.access.is_some_and(|access| access != AccessMode::Open);
         let origin = self.backup.accounts.as_ref().map_or(&self.backup.cluster_id, |file| &file.cluster_id);
 
         let reason = match export {
@@ -217,7 +217,7 @@ impl Run<'_> {
         exists: impl Fn(&str) -> bool,
     ) -> Result<Vec<Plan<'b>>, Failure> {
         let mut plans: Vec<_> =
-            targets.map(|target| Plan { target, found: Found::Nothing, is_closed: false }).collect();
+            targets.map(|target| Plan { target, found: TargetState::Nothing, is_closed: false }).collect();
         let mut present = Vec::new();
         for plan in plans.iter_mut().filter(|plan| exists(plan.target.name)) {
             present.push((self.describe(plan.target.name).await?, plan));
@@ -226,11 +226,11 @@ impl Run<'_> {
         let was_interrupted = present.iter().any(|(topic, _)| topic.restoring);
         for (topic, plan) in present {
             plan.found = self.compare(plan.target, &topic, was_interrupted).await?;
-            if plan.found != Found::All {
+            if plan.found != TargetState::All {
                 self.warn_of_settings(plan.target, Some(&topic));
             }
         }
-        for plan in plans.iter().filter(|plan| plan.found == Found::Nothing) {
+        for plan in plans.iter().filter(|plan| plan.found == TargetState::Nothing) {
             self.warn_of_settings(plan.target, None);
         }
         Ok(plans)
@@ -245,9 +245,9 @@ impl Run<'_> {
         target: Target<'_>,
         topic: &TopicDescription,
         was_interrupted: bool,
-    ) -> Result<Found, Failure> {
+    ) -> Result<TargetState, Failure> {
         if topic.restoring {
-            return self.upload.check(self.folder, target, topic).await.map(|_| Found::Part);
+            return self.upload.check(self.folder, target, topic).await.map(|_| TargetState::Part);
         }
 
         let present = history::read(self.client, self.retry, target.name).await?;
@@ -257,14 +257,14 @@ impl Run<'_> {
         let is_restored = present.logs.get(1) == saved.logs.first();
         // The interrupted run has opened this topic, so it may have new records.
         if is_restored && was_interrupted {
-            return Ok(Found::All);
+            return Ok(TargetState::All);
         }
 
         let is_complete = self.upload.check(self.folder, target, topic).await?;
         Ok(match (is_complete, is_original) {
-            (true, _) if is_original || is_restored => Found::All,
-            (_, true) => Found::ShortOriginal,
-            (_, false) => Found::Part,
+            (true, _) if is_original || is_restored => TargetState::All,
+            (_, true) => TargetState::ShortOriginal,
+            (_, false) => TargetState::Part,
         })
     }
 
@@ -276,7 +276,7 @@ impl Run<'_> {
         restore_queues: impl Future<Output = Result<Option<Failure>, Failure>>,
     ) -> Result<(Vec<Restored>, Option<Failure>), Failure> {
         let Self { client, retry, output, .. } = *self;
-        for plan in plans.iter_mut().filter(|plan| plan.found != Found::All) {
+        for plan in plans.iter_mut().filter(|plan| plan.found != TargetState::All) {
             self.close(plan).await?;
             plan.is_closed = true;
         }
@@ -379,11 +379,11 @@ impl Run<'_> {
         let Target { from, name, backup } = plan.target;
         let records_before = self.upload.records;
         let bytes_before = self.upload.bytes;
-        if plan.found != Found::All {
+        if plan.found != TargetState::All {
             self.upload.topic(self.folder, plan.target).await?;
         }
 
-        let keeps_present = matches!(plan.found, Found::All | Found::ShortOriginal);
+        let keeps_present = matches!(plan.found, TargetState::All | TargetState::ShortOriginal);
         let offsets = OffsetRestore { client, retry, output, topic: name, backup, keeps_present };
         let groups = if from == name { offsets.run().await? } else { 0 };
 
@@ -391,7 +391,7 @@ impl Run<'_> {
             topic: name.to_owned(),
             from: from.to_owned(),
             partitions: backup.partitions.len(),
-            created: plan.found == Found::Nothing,
+            created: plan.found == TargetState::Nothing,
             written_records: self.upload.records - records_before,
             written_bytes: self.upload.bytes - bytes_before,
             groups,

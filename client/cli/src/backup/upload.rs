@@ -27,7 +27,7 @@ pub(super) struct Target<'b> {
 
 /// A partition in the backup, and its target.
 #[derive(Clone, Copy)]
-struct Place<'t> {
+struct PartitionUpload<'t> {
     folder: &'t Folder,
     /// The partition's folder in the backup.
     directory: &'t str,
@@ -48,7 +48,7 @@ pub(super) struct Upload<'r> {
 }
 
 /// Returns the batch with a record at `offset`. `None` if there is no batch, or if it has no records.
-fn batch_at(place: Place<'_>, offset: u64) -> Result<Option<StoredBatch>, Failure> {
+fn batch_at(place: PartitionUpload<'_>, offset: u64) -> Result<Option<StoredBatch>, Failure> {
     let Some(file) = place.backup.files.iter().find(|file| (file.base_offset..file.end_offset).contains(&offset))
     else {
         return Ok(None);
@@ -64,7 +64,7 @@ fn batch_at(place: Place<'_>, offset: u64) -> Result<Option<StoredBatch>, Failur
 }
 
 fn batches<'p>(
-    place: Place<'p>,
+    place: PartitionUpload<'p>,
     name: &'p str,
 ) -> Result<impl Iterator<Item = Result<StoredBatch, Failure>> + use<'p>, Failure> {
     let path = place.folder.path().join(place.directory).join(name);
@@ -110,8 +110,9 @@ impl<'r> Upload<'r> {
                 )));
             }
             let directory = partition_name(target.from, partition as usize);
-            let reached =
-                self.reached(Place { folder, directory: &directory, backup, topic: target.name, partition }).await?;
+            let reached = self
+                .reached(PartitionUpload { folder, directory: &directory, backup, topic: target.name, partition })
+                .await?;
             is_complete &= reached == backup.end_offset;
         }
         Ok(is_complete)
@@ -121,7 +122,8 @@ impl<'r> Upload<'r> {
     pub(super) async fn topic(&mut self, folder: &Folder, target: Target<'_>) -> Result<(), Failure> {
         for (partition, backup) in (0_u32..).zip(&target.backup.partitions) {
             let directory = partition_name(target.from, partition as usize);
-            self.partition(Place { folder, directory: &directory, backup, topic: target.name, partition }).await?;
+            self.partition(PartitionUpload { folder, directory: &directory, backup, topic: target.name, partition })
+                .await?;
         }
         Ok(())
     }
@@ -130,8 +132,8 @@ impl<'r> Upload<'r> {
     ///
     /// # Errors
     /// [`Failure::Local`] if the partition has other records.
-    async fn reached(&mut self, place: Place<'_>) -> Result<u64, Failure> {
-        let Place { topic, partition, backup, .. } = place;
+    async fn reached(&mut self, place: PartitionUpload<'_>) -> Result<u64, Failure> {
+        let PartitionUpload { topic, partition, backup, .. } = place;
         let client = &self.client;
         let offsets = self.retry.call(async || client.offsets(topic, partition, None).await).await?;
         let earliest = offsets.earliest_offset;
@@ -167,7 +169,7 @@ impl<'r> Upload<'r> {
     }
 
     /// Whether the last record of a partition that ends with a marker is the backup's last record before `end`.
-    async fn has_records_before(&self, place: Place<'_>, end: u64) -> Result<bool, Failure> {
+    async fn has_records_before(&self, place: PartitionUpload<'_>, end: u64) -> Result<bool, Failure> {
         let fetch = Fetch { from: StartPosition::Tail(1), max_bytes: Some(1), ..Fetch::default() };
         let found = self.retry.call(async || self.client.fetch_batches(place.topic, place.partition, &fetch).await);
         let found = found.await?.batches().flatten().find(|batch| !batch.header.is_control());
@@ -183,8 +185,8 @@ impl<'r> Upload<'r> {
         })
     }
 
-    async fn partition(&mut self, place: Place<'_>) -> Result<(), Failure> {
-        let Place { topic, partition, backup, .. } = place;
+    async fn partition(&mut self, place: PartitionUpload<'_>) -> Result<(), Failure> {
+        let PartitionUpload { topic, partition, backup, .. } = place;
         let mut reached = self.reached(place).await?;
         let mut attempts = self.retry.attempts();
         while reached < backup.end_offset {
@@ -211,7 +213,7 @@ impl<'r> Upload<'r> {
     }
 
     /// Writes the batches from `next` on, and advances `next` with each acknowledgement.
-    async fn write_from(&mut self, place: Place<'_>, next: &mut u64) -> Result<(), Stopped> {
+    async fn write_from(&mut self, place: PartitionUpload<'_>, next: &mut u64) -> Result<(), Stopped> {
         let mut request = Request::default();
         let begun_at = *next;
         for file in place.backup.files.iter().filter(|file| file.end_offset > begun_at) {
@@ -241,7 +243,7 @@ impl<'r> Upload<'r> {
     }
 
     /// Writes an empty batch for offsets without records, up to `end` or the limit of a request.
-    async fn send_empty(&mut self, place: Place<'_>, next: &mut u64, end: u64) -> Result<(), Stopped> {
+    async fn send_empty(&mut self, place: PartitionUpload<'_>, next: &mut u64, end: u64) -> Result<(), Stopped> {
         let last = end.min(*next + COPIED_OFFSETS_MAX).saturating_sub(1);
         let batch = Offset::new(*next)
             .zip(Offset::new(last))
@@ -252,7 +254,7 @@ impl<'r> Upload<'r> {
         self.send(place, next, request).await
     }
 
-    async fn send(&mut self, place: Place<'_>, next: &mut u64, request: Request) -> Result<(), Stopped> {
+    async fn send(&mut self, place: PartitionUpload<'_>, next: &mut u64, request: Request) -> Result<(), Stopped> {
         let Request { bytes, batches, records, end } = request;
         let length = bytes.len();
         let body: Bytes = bytes.freeze();

@@ -23,7 +23,7 @@ pub(super) struct Finding {
 }
 
 #[derive(Debug, Serialize)]
-struct Checked {
+struct VerifiedPartition {
     partition: String,
     start_offset: u64,
     end_offset: u64,
@@ -37,7 +37,7 @@ struct Checked {
 pub(super) fn run(path: &Path, key_file: Option<&Path>, output: &Output) -> Result<(), Failure> {
     let folder = Folder::existing(path)?;
     let backup = finished(&folder, output)?;
-    let check = |(partition, found): (String, &PartitionBackup)| Checked {
+    let check = |(partition, found): (String, &PartitionBackup)| VerifiedPartition {
         start_offset: found.start_offset,
         end_offset: found.end_offset,
         files: found.files.len(),
@@ -46,12 +46,12 @@ pub(super) fn run(path: &Path, key_file: Option<&Path>, output: &Output) -> Resu
         findings: damage(&folder, &partition, found),
         partition,
     };
-    let checked: Vec<Checked> = backup.partitions().map(check).collect();
+    let checked: Vec<VerifiedPartition> = backup.partitions().map(check).collect();
     output.list(
         &checked,
         |one| one.partition.clone(),
         |_| {
-            let row = |one: &Checked| {
+            let row = |one: &VerifiedPartition| {
                 let state = if one.findings.is_empty() { "whole" } else { "damaged" };
                 let offsets = [one.start_offset, one.end_offset].map(|offset| offset.to_string());
                 let [start, end] = offsets;

@@ -97,7 +97,7 @@ impl DurabilityName {
 pub(crate) const fn codec_name(codec: Codec) -> &'static str {
     match codec {
         Codec::None => "none",
-        packed => packed.name(),
+        compressed => compressed.name(),
     }
 }
 

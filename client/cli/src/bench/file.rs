@@ -28,7 +28,7 @@ pub(crate) fn write(path: &Path, result: &impl Serialize) -> Result<(), Failure>
 }
 
 #[derive(Debug, Deserialize)]
-struct Written {
+struct ResultFile {
     integrity: WrittenIntegrity,
 }
 
@@ -48,7 +48,7 @@ pub(crate) fn read(path: &Path) -> Result<Digests, Failure> {
     };
     let mut text = Vec::new();
     File::open(path).and_then(|file| file.take(BYTES_MAX).read_to_end(&mut text)).map_err(|error| fail(&error))?;
-    let Written { integrity } = serde_json::from_slice(&text).map_err(|error| fail(&error))?;
+    let ResultFile { integrity } = serde_json::from_slice(&text).map_err(|error| fail(&error))?;
     if integrity.algorithm != ALGORITHM {
         return Err(fail(&format!("its hashes are '{}', this version makes '{ALGORITHM}'", integrity.algorithm)));
     }

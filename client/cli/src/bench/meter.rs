@@ -12,7 +12,7 @@ pub(crate) struct Meter {
 
 /// Elapsed time, and CPU time in it.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Used {
+pub(crate) struct CpuUsage {
     pub(crate) elapsed: Duration,
     pub(crate) cpu: Duration,
 }
@@ -22,14 +22,14 @@ impl Meter {
         Self { start: Instant::now(), cpu: cpu_time() }
     }
 
-    pub(crate) fn used(&self) -> Used {
-        Used { elapsed: self.start.elapsed(), cpu: cpu_time().saturating_sub(self.cpu) }
+    pub(crate) fn used(&self) -> CpuUsage {
+        CpuUsage { elapsed: self.start.elapsed(), cpu: cpu_time().saturating_sub(self.cpu) }
     }
 }
 
-impl Used {
+impl CpuUsage {
     /// The CPU time as a share of one core.
-    pub(crate) fn share(self) -> f64 {
+    pub(crate) fn utilization(self) -> f64 {
         if self.elapsed.is_zero() { 0.0 } else { self.cpu.as_secs_f64() / self.elapsed.as_secs_f64() }
     }
 }

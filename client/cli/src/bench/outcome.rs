@@ -37,7 +37,7 @@ pub(crate) struct Outcome {
     /// The CPU time of this process during the run.
     pub(crate) client_cpu_seconds: f64,
     /// The same as a share of one core. Near 1 the client was the limit.
-    pub(crate) client_cpu_share: f64,
+    pub(crate) client_cpu_usage: f64,
     /// The error that ended the run early.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) ended_early: Option<String>,
@@ -71,7 +71,7 @@ pub(crate) struct Settings {
 /// The comparison of acknowledged with stored records.
 #[derive(Debug, Serialize)]
 pub(crate) struct Integrity {
-    pub(crate) verdict: Verdict,
+    pub(crate) status: IntegrityStatus,
     /// Why there was no comparison, or the differences.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) reasons: Vec<String>,
@@ -83,7 +83,7 @@ pub(crate) struct Integrity {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Verdict {
+pub(crate) enum IntegrityStatus {
     Equal,
     Different,
     NotChecked,
@@ -119,19 +119,19 @@ fn millis(duration: Duration) -> u64 {
 impl Integrity {
     /// The result without a comparison.
     pub(crate) fn not_checked(acknowledged: &Digests, reason: &str) -> Self {
-        Self::new(acknowledged, Verdict::NotChecked, vec![reason.to_owned()])
+        Self::new(acknowledged, IntegrityStatus::NotChecked, vec![reason.to_owned()])
     }
 
     pub(crate) fn compare(acknowledged: &Digests, read: &Digests) -> Self {
         let reasons = acknowledged.differences(read);
-        let verdict = if reasons.is_empty() { Verdict::Equal } else { Verdict::Different };
-        Self::new(acknowledged, verdict, reasons)
+        let status = if reasons.is_empty() { IntegrityStatus::Equal } else { IntegrityStatus::Different };
+        Self::new(acknowledged, status, reasons)
     }
 
-    fn new(acknowledged: &Digests, verdict: Verdict, reasons: Vec<String>) -> Self {
+    fn new(acknowledged: &Digests, status: IntegrityStatus, reasons: Vec<String>) -> Self {
         let records = acknowledged.records();
         let partitions = acknowledged.list();
-        Self { verdict, reasons, algorithm: ALGORITHM, records, partitions }
+        Self { status, reasons, algorithm: ALGORITHM, records, partitions }
     }
 }
 
@@ -155,17 +155,20 @@ impl Outcome {
         if let Some(unseen) = self.unseen_records.filter(|unseen| *unseen > 0) {
             text.push_str(&format!("{:<12}{unseen} acknowledged records were not seen in time\n", "unseen"));
         }
-        let busy = if self.client_cpu_share > 0.9 { ": this measured the client more than the node" } else { "" };
-        let share = self.client_cpu_share * 100.0;
-        text.push_str(&format!("{:<12}{:.2} s, {share:.0} % of a core{busy}\n", "client CPU", self.client_cpu_seconds));
+        let busy = if self.client_cpu_usage > 0.9 { ": this measured the client more than the node" } else { "" };
+        let utilization = self.client_cpu_usage * 100.0;
+        text.push_str(&format!(
+            "{:<12}{:.2} s, {utilization:.0} % of a core{busy}\n",
+            "client CPU", self.client_cpu_seconds
+        ));
         if let Some(reason) = &self.ended_early {
             text.push_str(&format!("{:<12}{reason}\n", "ended early"));
         }
-        let Integrity { verdict, reasons, records, .. } = &self.integrity;
-        let words = match verdict {
-            Verdict::Equal => format!("{records} acknowledged records were read back unchanged"),
-            Verdict::Different => format!("WRONG: {}", reasons.join("; ")),
-            Verdict::NotChecked => format!("not checked: {}", reasons.join("; ")),
+        let Integrity { status, reasons, records, .. } = &self.integrity;
+        let words = match status {
+            IntegrityStatus::Equal => format!("{records} acknowledged records were read back unchanged"),
+            IntegrityStatus::Different => format!("WRONG: {}", reasons.join("; ")),
+            IntegrityStatus::NotChecked => format!("not checked: {}", reasons.join("; ")),
         };
         text.push_str(&format!("{:<12}{words}\n", "integrity"));
         if self.topic_kept {

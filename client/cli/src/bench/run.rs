@@ -7,16 +7,16 @@ use std::time::{Duration, Instant};
 
 use tidegate_client::{Client, Error, NewTopic};
 use tidegate_transfer::bench::connection::{Connection, Node};
-use tidegate_transfer::bench::consume::{ConsumeMode, Consumed, Consuming, read_back};
+use tidegate_transfer::bench::consume::{ConsumeMode, ConsumeRun, Consumed, read_back};
 use tidegate_transfer::bench::integrity::Digests;
 use tidegate_transfer::bench::page::Pages;
 use tidegate_transfer::bench::payload::Shape;
 use tidegate_transfer::bench::payload::{BodyFlags, ValueShape};
 use tidegate_transfer::bench::produce::AcksName;
-use tidegate_transfer::bench::produce::{Produced, Producing, Source, Target};
+use tidegate_transfer::bench::produce::{ProduceRun, Produced, Source, Target};
 use tidegate_transfer::bench::progress::Progress;
 use tidegate_transfer::bench::schedule::Schedule;
-use tidegate_transfer::bench::tally::Tally;
+use tidegate_transfer::bench::tally::RequestStats;
 use tidegate_transfer::failure::Failure;
 use tidegate_transfer::signals::{Signals, StopSignal};
 use tidegate_types::Clock;
@@ -25,8 +25,8 @@ use tokio::sync::watch;
 
 use super::arguments::Load;
 use super::file;
-use super::meter::{Meter, Used};
-use super::outcome::{Integrity, Outcome, Settings, Verdict};
+use super::meter::{CpuUsage, Meter};
+use super::outcome::{Integrity, IntegrityStatus, Outcome, Settings};
 use crate::invocation::Invocation;
 
 /// The time limit of a request.
@@ -61,10 +61,10 @@ struct Bench<'a> {
 
 /// The results of a run.
 #[derive(Default)]
-struct Shown {
-    produce: Option<Tally>,
-    consume: Option<Tally>,
-    end_to_end: Option<Tally>,
+struct RunResults {
+    produce: Option<RequestStats>,
+    consume: Option<RequestStats>,
+    end_to_end: Option<RequestStats>,
     unsent_requests: Option<u64>,
     unseen_records: Option<u64>,
     acknowledged: Digests,
@@ -72,7 +72,7 @@ struct Shown {
     integrity: Option<Integrity>,
     ended_early: Option<Error>,
     stopped_by: Option<StopSignal>,
-    used: Used,
+    used: CpuUsage,
 }
 
 /// Runs a benchmark and reports its result.
@@ -150,7 +150,7 @@ async fn open_topic(client: &Client, load: &Load) -> Result<(String, u32), Failu
 
 /// Writes the result, then returns an error if there was one.
 fn conclude(
-    shown: Shown,
+    shown: RunResults,
     what: &BenchKind,
     settings: Settings,
     (server, topic, topic_kept): (String, String, bool),
@@ -171,13 +171,13 @@ fn conclude(
         topic,
         topic_kept,
         settings,
-        produce: shown.produce.as_ref().map(Tally::counts),
-        consume: shown.consume.as_ref().map(Tally::counts),
-        end_to_end: shown.end_to_end.as_ref().map(Tally::counts),
+        produce: shown.produce.as_ref().map(RequestStats::counts),
+        consume: shown.consume.as_ref().map(RequestStats::counts),
+        end_to_end: shown.end_to_end.as_ref().map(RequestStats::counts),
         unsent_requests: shown.unsent_requests,
         unseen_records: shown.unseen_records,
         client_cpu_seconds: shown.used.cpu.as_secs_f64(),
-        client_cpu_share: shown.used.share(),
+        client_cpu_usage: shown.used.utilization(),
         ended_early: shown.ended_early.as_ref().map(ToString::to_string).or(interrupted),
         integrity,
     };
@@ -185,10 +185,12 @@ fn conclude(
     if let Some(path) = path {
         file::write(path, &outcome)?;
     }
-    match outcome.integrity.verdict {
+    match outcome.integrity.status {
         _ if shown.stopped_by.is_some() => Err(shown.stopped_by.map_or(Failure::Interrupted, StopSignal::failure)),
-        Verdict::Different => Err(Failure::Local(format!("integrity: {}", outcome.integrity.reasons.join("; ")))),
-        Verdict::Equal | Verdict::NotChecked => match (shown.ended_early, outcome.unseen_records) {
+        IntegrityStatus::Different => {
+            Err(Failure::Local(format!("integrity: {}", outcome.integrity.reasons.join("; "))))
+        }
+        IntegrityStatus::Equal | IntegrityStatus::NotChecked => match (shown.ended_early, outcome.unseen_records) {
             (Some(error), _) => Err(Failure::Client(error)),
             (None, Some(unseen)) if unseen > 0 => {
                 Err(Failure::Local(format!("{unseen} acknowledged records were not seen in time")))
@@ -231,16 +233,16 @@ impl Bench<'_> {
         source: Source,
         acks: AcksName,
         schedule: &Arc<Schedule>,
-    ) -> Result<Producing, Failure> {
+    ) -> Result<ProduceRun, Failure> {
         let target = Target { node: &self.node, topic: &self.topic, partitions: self.partitions };
-        Producing::new(&target, shape, source, acks, Arc::clone(schedule), Arc::clone(&self.progress))
+        ProduceRun::new(&target, shape, source, acks, Arc::clone(schedule), Arc::clone(&self.progress))
     }
 
-    fn consuming(&self, starts: Vec<u64>, way: ConsumeMode, schedule: &Arc<Schedule>) -> Result<Consuming, Failure> {
-        Consuming::new(self.pages(PAGE_BYTES), starts, way, Arc::clone(schedule), Arc::clone(&self.progress))
+    fn consuming(&self, starts: Vec<u64>, way: ConsumeMode, schedule: &Arc<Schedule>) -> Result<ConsumeRun, Failure> {
+        ConsumeRun::new(self.pages(PAGE_BYTES), starts, way, Arc::clone(schedule), Arc::clone(&self.progress))
     }
 
-    async fn produce(&self) -> Result<Shown, Failure> {
+    async fn produce(&self) -> Result<RunResults, Failure> {
         self.progress.phase("producing");
         let shape = self.shape();
         let source = Source::Pool(shape.pool()?);
@@ -248,11 +250,11 @@ impl Bench<'_> {
         let producing = self.producing(shape, source, self.load.acks, &schedule)?;
         let meter = Meter::start();
         let produced = producing.run(self.senders()).await?;
-        Ok(Shown { used: meter.used(), ..shown_of(produced, &schedule) })
+        Ok(RunResults { used: meter.used(), ..shown_of(produced, &schedule) })
     }
 
     /// Fills a new topic, compares all records, which also warms up the caches, and measures.
-    async fn consume(&self, expected: Option<Digests>) -> Result<Shown, Failure> {
+    async fn consume(&self, expected: Option<Digests>) -> Result<RunResults, Failure> {
         let acknowledged = if self.is_own { Some(self.fill().await?) } else { expected };
         self.progress.phase("comparing");
         let integrity = match &acknowledged {
@@ -267,8 +269,8 @@ impl Bench<'_> {
             ),
         };
         let acknowledged = acknowledged.unwrap_or_default();
-        if integrity.verdict == Verdict::Different {
-            return Ok(Shown { acknowledged, integrity: Some(integrity), ..Shown::default() });
+        if integrity.status == IntegrityStatus::Different {
+            return Ok(RunResults { acknowledged, integrity: Some(integrity), ..RunResults::default() });
         }
         self.progress.phase("consuming");
         let starts = interruptible(self.offsets(|partition| partition.earliest_offset)).await?;
@@ -276,7 +278,7 @@ impl Bench<'_> {
         let consuming = self.consuming(starts, ConsumeMode::Around, &schedule)?;
         let meter = Meter::start();
         let Consumed { tally, ended_early, unsent, .. } = consuming.run(self.senders()).await?;
-        Ok(Shown {
+        Ok(RunResults {
             consume: Some(tally),
             unsent_requests: unsent,
             acknowledged,
@@ -284,7 +286,7 @@ impl Bench<'_> {
             ended_early,
             stopped_by: schedule.stopped_by(),
             used: meter.used(),
-            ..Shown::default()
+            ..RunResults::default()
         })
     }
 
@@ -306,14 +308,14 @@ impl Bench<'_> {
         }
     }
 
-    async fn end_to_end(&self) -> Result<Shown, Failure> {
+    async fn end_to_end(&self) -> Result<RunResults, Failure> {
         self.progress.phase("end to end");
         let starts = interruptible(self.offsets(|partition| partition.latest_offset)).await?;
         let schedule = self.schedule(self.load.records, self.load.duration())?;
         let epoch = schedule.counts_from - self.load.warmup;
         let (tell, ends) = watch::channel(None);
-        let producing = self.producing(self.shape(), Source::Stamped(epoch), self.load.acks, &schedule)?;
-        let consuming = self.consuming(starts, ConsumeMode::Stamps { epoch, ends }, &schedule)?;
+        let producing = self.producing(self.shape(), Source::Timestamped(epoch), self.load.acks, &schedule)?;
+        let consuming = self.consuming(starts, ConsumeMode::Latency { epoch, ends }, &schedule)?;
         let readers = (0..self.partitions).flat_map(|_| self.node.senders(1)).collect();
         let meter = Meter::start();
         let sending = async {
@@ -341,7 +343,7 @@ impl Bench<'_> {
         Ok(shown)
     }
 
-    async fn mixed(&self) -> Result<Shown, Failure> {
+    async fn mixed(&self) -> Result<RunResults, Failure> {
         self.progress.phase("producing and consuming");
         let shape = self.shape();
         let source = Source::Pool(shape.pool()?);
@@ -387,7 +389,7 @@ impl Bench<'_> {
     }
 
     /// Reads the acknowledged records and compares them.
-    async fn compare(&self, shown: &Shown) -> Integrity {
+    async fn compare(&self, shown: &RunResults) -> Integrity {
         let acknowledged = &shown.acknowledged;
         let not_checked = |reason: &str| Integrity::not_checked(acknowledged, reason);
         if self.load.no_verify {
@@ -419,14 +421,14 @@ impl Bench<'_> {
     }
 }
 
-fn shown_of(produced: Produced, schedule: &Schedule) -> Shown {
+fn shown_of(produced: Produced, schedule: &Schedule) -> RunResults {
     let Produced { tally, digests, ended_early, unsent } = produced;
-    Shown {
+    RunResults {
         produce: Some(tally),
         acknowledged: digests,
         ended_early,
         unsent_requests: unsent,
         stopped_by: schedule.stopped_by(),
-        ..Shown::default()
+        ..RunResults::default()
     }
 }

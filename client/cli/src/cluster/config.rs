@@ -91,7 +91,7 @@ async fn get(client: &Client, keys: &[String], output: &Output) -> Result<(), Fa
     if output.format() == Format::Name {
         return output.text(&configs.keys().cloned().collect::<Vec<_>>().join("\n"));
     }
-    output.result(&configs, |look| configs_text(look, configs.iter().map(|(key, entry)| (key.as_str(), entry))))
+    output.result(&configs, |style| configs_text(style, configs.iter().map(|(key, entry)| (key.as_str(), entry))))
 }
 
 async fn alter(
@@ -102,7 +102,7 @@ async fn alter(
 ) -> Result<(), Failure> {
     let plan = cluster_plan(&client.cluster_config().await?, wanted);
     if plan.destroys() && !yes {
-        output.result(&plan, |look| plan.text(look))?;
+        output.result(&plan, |style| plan.text(style))?;
         let reason =
             "nothing was changed, because topics without a value of their own can lose records; confirm with --yes";
         return Err(Failure::Unconfirmed(reason.to_owned()));
@@ -110,7 +110,7 @@ async fn alter(
     // The request is sent even without a difference, because the server validates keys and values.
     client.alter_cluster_config(wanted).await?;
     let plan = if plan.is_empty() { plan } else { plan.done() };
-    output.result(&plan, |look| plan.text(look))?;
+    output.result(&plan, |style| plan.text(style))?;
     let of_topics = |name: &String| cluster_config::definition(name)?.topic_config;
     for caution in wanted
         .iter()

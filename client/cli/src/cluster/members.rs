@@ -3,7 +3,7 @@
 use serde_json::json;
 use tidegate_client::{Client, NodeVersions, UpgradePlan};
 use tidegate_transfer::failure::Failure;
-use tidegate_transfer::terminal::output::{Field, Look, Output, styled_table};
+use tidegate_transfer::terminal::output::{Field, Output, OutputStyle, styled_table};
 
 /// The subcommands of `cluster` that change nodes.
 #[derive(Debug, clap::Subcommand)]
@@ -62,13 +62,13 @@ pub(super) async fn run(command: &MembersCommand, client: &Client, output: &Outp
                 UpgradeCommand::Plan => client.plan_upgrade().await?,
                 UpgradeCommand::Finalize => client.finalize_upgrade().await?,
             };
-            return output.result(&plan, |look| plan_text(look, &plan));
+            return output.result(&plan, |style| plan_text(style, &plan));
         }
     };
     output.named(&node_id.to_string(), &json!({"node_id": node_id, done: true}), |_| format!("{done} node {node_id}"))
 }
 
-fn plan_text(look: Look, plan: &UpgradePlan) -> String {
+fn plan_text(style: OutputStyle, plan: &UpgradePlan) -> String {
     let newest = plan.nodes.iter().map(|node| node.max_version).max().unwrap_or(0);
     let behind: Vec<_> =
         plan.nodes.iter().filter(|node| node.max_version < newest).map(|node| node.node_id.to_string()).collect();
@@ -89,6 +89,6 @@ fn plan_text(look: Look, plan: &UpgradePlan) -> String {
     format!(
         "cluster version {}; {next}\n\n{}",
         plan.cluster_version,
-        styled_table(look, &["NODE", "RELEASE", "VERSIONS"], plan.nodes.iter().map(row))
+        styled_table(style, &["NODE", "RELEASE", "VERSIONS"], plan.nodes.iter().map(row))
     )
 }

@@ -10,7 +10,7 @@ use serde::Serialize;
 use tidegate_client::{Client, ClusterDescription, Error, Fault};
 use tidegate_transfer::failure::Failure;
 use tidegate_transfer::syntax::time::{self, parse_positive_duration};
-use tidegate_transfer::terminal::output::{CellColor, Look, Output, paint};
+use tidegate_transfer::terminal::output::{CellColor, Output, OutputStyle, paint};
 use tidegate_types::Clock;
 use tidegate_types::time::SystemClock;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
@@ -76,7 +76,7 @@ pub(crate) fn run(command: &ClusterCommand, invocation: &Invocation) -> Result<(
             }
             ClusterCommand::Health(_) => {
                 let health = Health::of(&invocation.watched(client.describe_cluster()).await?);
-                invocation.output.result(&health, |look| health.text(look))?;
+                invocation.output.result(&health, |style| health.text(style))?;
                 if health.healthy { Ok(()) } else { Err(Failure::CheckFailed) }
             }
         }
@@ -102,11 +102,11 @@ pub fn problems_of(cluster: &ClusterDescription) -> Vec<String> {
 
 async fn status(client: &Client, output: &Output) -> Result<(), Failure> {
     let cluster = client.describe_cluster().await?;
-    output.named(&cluster.cluster_id, &cluster, |look| status_text(look, &cluster))
+    output.named(&cluster.cluster_id, &cluster, |style| status_text(style, &cluster))
 }
 
 /// The text of `cluster status`.
-pub fn status_text(look: Look, cluster: &ClusterDescription) -> String {
+pub fn status_text(style: OutputStyle, cluster: &ClusterDescription) -> String {
     let health = Health::of(cluster);
     let controller = cluster.controller.map_or_else(|| "none".to_owned(), |node| format!("node {node}"));
     let voters = cluster.voters.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
@@ -123,13 +123,13 @@ pub fn status_text(look: Look, cluster: &ClusterDescription) -> String {
         "cluster {}\ncontroller {controller}, voters {voters}, metadata version {}\n{}{few_racks}",
         cluster.cluster_id,
         cluster.metadata_version,
-        health.line(look)
+        health.line(style)
     );
     let few_replicas = match cluster.topics_below_default_replication.as_slice() {
         [] => String::new(),
         topics => format!("\n\ntopics with fewer replicas than the default: {}", topics.join(", ")),
     };
-    format!("{head}\n\n{}{few_replicas}", nodes_table(look, &cluster.nodes))
+    format!("{head}\n\n{}{few_replicas}", nodes_table(style, &cluster.nodes))
 }
 
 /// The health of a cluster.
@@ -188,21 +188,21 @@ impl Health {
     }
 
     /// One line with all problems.
-    fn line(&self, look: Look) -> String {
+    fn line(&self, style: OutputStyle) -> String {
         if self.healthy {
-            return paint(look.colour, CellColor::Good, "healthy");
+            return paint(style.colour, CellColor::Good, "healthy");
         }
         let details = self.problems.iter().map(|problem| problem.detail.as_str()).collect::<Vec<_>>().join("; ");
-        format!("{}: {details}", paint(look.colour, CellColor::Bad, "not healthy"))
+        format!("{}: {details}", paint(style.colour, CellColor::Bad, "not healthy"))
     }
 
     /// One line for each problem.
-    fn text(&self, look: Look) -> String {
+    fn text(&self, style: OutputStyle) -> String {
         match self.problems.as_slice() {
-            [] | [_] => self.line(look),
+            [] | [_] => self.line(style),
             several => {
                 let lines = several.iter().map(|problem| format!("\n  {}", problem.detail)).collect::<String>();
-                format!("{}:{lines}", paint(look.colour, CellColor::Bad, "not healthy"))
+                format!("{}:{lines}", paint(style.colour, CellColor::Bad, "not healthy"))
             }
         }
     }
@@ -227,12 +227,13 @@ async fn watch(
                 Err(error) if is_temporary(&error) => Health::unreachable(&error),
                 Err(error) => return Err(Failure::from(error)),
             };
-            let line =
-                |look: Look| format!("{}  {}", time::shown(SystemClock::new().wall().millis()), health.line(look));
+            let line = |style: OutputStyle| {
+                format!("{}  {}", time::shown(SystemClock::new().wall().millis()), health.line(style))
+            };
             if output.is_screen() {
-                rows = output.redraw(rows, &line(output.look()))?;
+                rows = output.redraw(rows, &line(output.style()))?;
             } else {
-                output.item(&health, || line(output.look()))?;
+                output.item(&health, || line(output.style()))?;
             }
             if health.healthy && arguments.exit_when_healthy {
                 return Ok(());

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use tidegate_client::GroupConsumer;
-use tidegate_transfer::consume::{Reading, copy_from_group};
+use tidegate_transfer::consume::{GroupSource, copy_from_group};
 use tidegate_transfer::failure::Failure;
 use tidegate_transfer::record::position::PositionArgument;
-use tidegate_transfer::record::show::Show;
+use tidegate_transfer::record::show::RecordOutput;
 use tidegate_transfer::signals::Signals;
 use tokio::time::timeout;
 
@@ -18,9 +18,9 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Writes records until the end of the topic, or until a signal. A record counts as read when it is written to the
 /// output.
 pub(super) async fn consume(
-    reading: &Reading<'_>,
+    reading: &GroupSource<'_>,
     invocation: &Invocation,
-    show: &mut Show<'_>,
+    show: &mut RecordOutput<'_>,
 ) -> Result<(), Failure> {
     let mut signals = Signals::listen()?;
     let client = invocation.client()?;

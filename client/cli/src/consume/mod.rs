@@ -6,11 +6,11 @@ use std::io::IsTerminal;
 
 use bytes::Bytes;
 use clap_complete::ArgValueCompleter;
-use tidegate_transfer::consume::{Reading, copy};
+use tidegate_transfer::consume::{GroupSource, copy};
 use tidegate_transfer::failure::Failure;
 use tidegate_transfer::record::position::PositionArgument;
 use tidegate_transfer::record::read::{ReadOptions, Reader, known, spans};
-use tidegate_transfer::record::show::{Show, record_format};
+use tidegate_transfer::record::show::{RecordOutput, record_format};
 use tidegate_transfer::record::span::Range;
 use tidegate_transfer::record::template::Template;
 use tidegate_transfer::record::{parse_partition, parse_records};
@@ -72,11 +72,11 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) fn run(arguments: &Arguments, invocation: &Invocation) -> Result<(), Failure> {
-    let mut show = Show::new(record_format(&invocation.output, arguments.format.as_ref())?, &arguments.topic);
+    let mut show = RecordOutput::new(record_format(&invocation.output, arguments.format.as_ref())?, &arguments.topic);
     if let Some(group) = &arguments.group {
         let Arguments { topic, from, follow, limit, .. } = arguments;
         let filter = arguments.filter.as_deref();
-        let reading = Reading { group, topic, filter, from: *from, follow: *follow, limit: *limit };
+        let reading = GroupSource { group, topic, filter, from: *from, follow: *follow, limit: *limit };
         // A slow reader of the output blocks this thread, and the member's heartbeats have to go on.
         return invocation.block_on_with_worker(async {
             let result = group::consume(&reading, invocation, &mut show).await;
@@ -94,7 +94,7 @@ pub(crate) fn run(arguments: &Arguments, invocation: &Invocation) -> Result<(), 
 }
 
 /// Completes the output, so that it can be parsed even after an error. Returns the first error.
-pub(crate) fn finish(result: Result<(), Failure>, show: &mut Show<'_>) -> Result<(), Failure> {
+pub(crate) fn finish(result: Result<(), Failure>, show: &mut RecordOutput<'_>) -> Result<(), Failure> {
     match result {
         // Without records there is no output to complete.
         Err(failure) if show.written() == 0 && !matches!(failure, Failure::Interrupted | Failure::Signalled(_)) => {
@@ -107,7 +107,7 @@ pub(crate) fn finish(result: Result<(), Failure>, show: &mut Show<'_>) -> Result
     }
 }
 
-async fn consume(arguments: &Arguments, invocation: &Invocation, show: &mut Show<'_>) -> Result<(), Failure> {
+async fn consume(arguments: &Arguments, invocation: &Invocation, show: &mut RecordOutput<'_>) -> Result<(), Failure> {
     let client = invocation.client()?;
     let topic = invocation.watched(client.describe_topic(&arguments.topic)).await?;
     let range = Range { from: arguments.from, until: arguments.until, follow: arguments.follow };

@@ -87,7 +87,7 @@ pub(super) async fn run(arguments: &LagArguments, invocation: &Invocation) -> Re
         ticks.tick().await;
         let lag = match client.describe_group(&arguments.group).await {
             Ok(group) => Lag::of(group),
-            Err(error) if error.may_pass() => {
+            Err(error) if error.is_transient() => {
                 output.note(&error.to_string());
                 rows = 0;
                 continue;

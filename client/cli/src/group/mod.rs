@@ -14,7 +14,7 @@ use tidegate_client::{
 use tidegate_transfer::failure::Failure;
 use tidegate_transfer::record::position::PositionArgument;
 use tidegate_transfer::terminal::numbers::{records, things};
-use tidegate_transfer::terminal::output::{CellColor, Field, Look, Output, styled_table};
+use tidegate_transfer::terminal::output::{CellColor, Field, Output, OutputStyle, styled_table};
 use tidegate_types::Clock;
 use tidegate_types::time::SystemClock;
 
@@ -104,7 +104,7 @@ pub(crate) fn run(command: &GroupCommand, invocation: &Invocation) -> Result<(),
             GroupCommand::List => list(&invocation.watched(with_lags(&client)).await?, output),
             GroupCommand::Describe { group } => {
                 let group = invocation.watched(client.describe_group(group)).await?;
-                output.named(&group.group_id, &group, |look| text(look, &group))
+                output.named(&group.group_id, &group, |style| text(style, &group))
             }
             GroupCommand::Lag(arguments) => lag::run(arguments, invocation).await,
             GroupCommand::Seek(arguments) => invocation.watched(seek(&client, arguments, output)).await,
@@ -148,7 +148,7 @@ fn list(groups: &[Listed], output: &Output) -> Result<(), Failure> {
     output.list(
         groups,
         |listed| listed.group.group_id.clone(),
-        |look| {
+        |style| {
             let row = |Listed { group, lag_records }: &Listed| {
                 vec![
                     group.group_id.as_str().into(),
@@ -157,12 +157,12 @@ fn list(groups: &[Listed], output: &Output) -> Result<(), Failure> {
                     lag_records.map_or_else(|| "?".into(), Field::count),
                 ]
             };
-            styled_table(look, &["GROUP", "STATE", "MEMBERS", "LAG"], groups.iter().map(row))
+            styled_table(style, &["GROUP", "STATE", "MEMBERS", "LAG"], groups.iter().map(row))
         },
     )
 }
 
-fn text(look: Look, group: &GroupDescription) -> String {
+fn text(style: OutputStyle, group: &GroupDescription) -> String {
     let row = |at: &GroupPartition| {
         vec![
             at.topic.as_str().into(),
@@ -178,11 +178,11 @@ fn text(look: Look, group: &GroupDescription) -> String {
         ]
     };
     let table =
-        styled_table(look, &["TOPIC", "PARTITION", "NEXT", "END", "LAG", "MEMBER"], group.partitions.iter().map(row));
+        styled_table(style, &["TOPIC", "PARTITION", "NEXT", "END", "LAG", "MEMBER"], group.partitions.iter().map(row));
     let unknown = lag::unavailable_note(lag::unavailable(group));
     let count = things(group.members.len() as u64, "member");
     let members =
-        if group.members.is_empty() { String::new() } else { format!("{}\n\n", members(look, &group.members)) };
+        if group.members.is_empty() { String::new() } else { format!("{}\n\n", members(style, &group.members)) };
     format!(
         "group {}: {}, {count}, {} behind{unknown}\n\n{members}{table}",
         group.group_id,
@@ -192,7 +192,7 @@ fn text(look: Look, group: &GroupDescription) -> String {
 }
 
 /// The table of the members. That of the partitions names only those that have some.
-fn members(look: Look, members: &[GroupMember]) -> String {
+fn members(style: OutputStyle, members: &[GroupMember]) -> String {
     let row = |member: &GroupMember| {
         let instance = member.instance_id.as_deref().unwrap_or("-");
         let client = Some(member.client_id.as_str()).filter(|client| !client.is_empty()).unwrap_or("-");
@@ -205,7 +205,7 @@ fn members(look: Look, members: &[GroupMember]) -> String {
         ]
     };
     let titles = ["MEMBER", "CLIENT", "INSTANCE", "PROTOCOL", "PARTITIONS"];
-    styled_table(look, &titles, members.iter().map(row)).trim_end().to_owned()
+    styled_table(style, &titles, members.iter().map(row)).trim_end().to_owned()
 }
 
 /// The change of one partition.
@@ -274,7 +274,7 @@ fn show(plan: &[Change], output: &Output) -> Result<(), Failure> {
     output.list(
         plan,
         |change| format!("{}-{}", change.topic, change.partition),
-        |look| {
+        |style| {
             let row = |change: &Change| {
                 vec![
                     change.topic.as_str().into(),
@@ -284,7 +284,7 @@ fn show(plan: &[Change], output: &Output) -> Result<(), Failure> {
                     Field::number(change.new_offset),
                 ]
             };
-            styled_table(look, &["TOPIC", "PARTITION", "NEXT", "", "THEN"], plan.iter().map(row))
+            styled_table(style, &["TOPIC", "PARTITION", "NEXT", "", "THEN"], plan.iter().map(row))
         },
     )
 }

@@ -33,12 +33,12 @@ const SUGGESTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A value, and the flag or variable that set it.
 #[derive(Debug, Clone)]
-pub(crate) struct Named {
+pub(crate) struct SourcedValue {
     source: &'static str,
     value: String,
 }
 
-impl Named {
+impl SourcedValue {
     pub(crate) fn by(source: &'static str, value: String) -> Self {
         Self { source, value }
     }
@@ -50,7 +50,7 @@ impl Named {
 
 /// What flags and variables add to requests.
 #[derive(Debug, Default)]
-pub(crate) struct GivenAccess {
+pub(crate) struct AccessOverrides {
     pub(crate) flags: Access,
     pub(crate) variables: Access,
 }
@@ -59,9 +59,9 @@ pub(crate) struct GivenAccess {
 #[derive(Debug, Clone)]
 pub(crate) enum ServerChoice {
     /// By its URL.
-    Server(Named),
+    Server(SourcedValue),
     /// By the name of a context.
-    Context(Named),
+    Context(SourcedValue),
     /// Not at all: the current context counts, or [`SERVER_DEFAULT`].
     Default,
 }
@@ -93,7 +93,7 @@ pub struct Invocation {
     /// Where results and messages go.
     pub output: Output,
     target: ServerChoice,
-    given: GivenAccess,
+    given: AccessOverrides,
     timeout: Option<Duration>,
 }
 
@@ -107,7 +107,7 @@ pub struct Server {
 }
 
 impl Invocation {
-    pub(crate) fn new(output: Output, target: ServerChoice, given: GivenAccess, timeout: Option<Duration>) -> Self {
+    pub(crate) fn new(output: Output, target: ServerChoice, given: AccessOverrides, timeout: Option<Duration>) -> Self {
         Self { output, target, given, timeout }
     }
 
@@ -134,7 +134,7 @@ impl Invocation {
     ///
     /// A server that is named by its URL gets the login of a context with the same URL.
     pub(crate) fn destination(&self) -> Result<(Server, Access), Failure> {
-        let GivenAccess { flags, variables } = &self.given;
+        let AccessOverrides { flags, variables } = &self.given;
         // A command with a URL works without the file of contexts, so an invalid file is no error here.
         let login = |url: &str| {
             Contexts::read().ok().and_then(|contexts| contexts.login_for(url)).unwrap_or_default().and(variables)
@@ -192,14 +192,14 @@ impl Invocation {
             after.chain(attached).next()
         };
         let target = if let Some(url) = value("--server") {
-            ServerChoice::Server(Named::by("--server", url))
+            ServerChoice::Server(SourcedValue::by("--server", url))
         } else if let Some(name) = value("--context") {
-            ServerChoice::Context(Named::by("--context", name))
+            ServerChoice::Context(SourcedValue::by("--context", name))
         } else if let Some(url) = variable("TIDEGATE_SERVER") {
-            ServerChoice::Server(Named::by("TIDEGATE_SERVER", url))
+            ServerChoice::Server(SourcedValue::by("TIDEGATE_SERVER", url))
         } else {
             variable("TIDEGATE_CONTEXT")
-                .map_or(ServerChoice::Default, |name| ServerChoice::Context(Named::by("TIDEGATE_CONTEXT", name)))
+                .map_or(ServerChoice::Default, |name| ServerChoice::Context(SourcedValue::by("TIDEGATE_CONTEXT", name)))
         };
         let access = |[token, ca, cert, key]: [Option<String>; 4]| {
             // Standard input belongs to the shell.
@@ -210,7 +210,7 @@ impl Invocation {
                 .unwrap_or_default()
         };
         let own = |name: &str| variable(name).filter(|_| !target.is_foreign_to_environment());
-        let given = GivenAccess {
+        let given = AccessOverrides {
             flags: access(["--token", "--ca", "--cert", "--cert-key"].map(value)),
             variables: access(["TIDEGATE_TOKEN", "TIDEGATE_CA", "TIDEGATE_CERT", "TIDEGATE_CERT_KEY"].map(own)),
         };

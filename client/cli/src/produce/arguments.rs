@@ -8,7 +8,7 @@ use clap_complete::ArgValueCompleter;
 use tidegate_client::{Acks, Header, NewRecord, Value};
 use tidegate_transfer::failure::Failure;
 use tidegate_transfer::record::feed::Source;
-use tidegate_transfer::record::input::{Additions, InputFormat};
+use tidegate_transfer::record::input::{InputFormat, RecordOverrides};
 use tidegate_transfer::record::row::ColumnMapping;
 use tidegate_transfer::record::scan::Scan;
 use tidegate_transfer::record::template::Template;
@@ -137,7 +137,7 @@ pub(crate) struct Arguments {
     pub(super) linger: Duration,
     /// How long to retry while the node cannot be reached or is overloaded
     #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = parse_duration, help_heading = "Sending")]
-    pub(super) try_for: Duration,
+    pub(super) retry_for: Duration,
 }
 
 /// Parses `name=value`. The value may be empty and contain `=`.
@@ -165,7 +165,7 @@ fn delimiter(text: &str) -> Result<u8, String> {
 pub(crate) struct Plan {
     file: Option<PathBuf>,
     pub(super) form: InputFormat,
-    pub(super) additions: Additions,
+    pub(super) additions: RecordOverrides,
     /// The only record, if the flags have it and there is no input.
     pub(super) only: Option<NewRecord>,
 }
@@ -230,7 +230,7 @@ impl Arguments {
         } else {
             None
         };
-        let additions = Additions {
+        let additions = RecordOverrides {
             key,
             headers: self.headers.clone(),
             partition: self.partition,

@@ -23,7 +23,7 @@ use tidegate_transfer::produce::input::Input;
 use tidegate_transfer::produce::sender::{SendOptions, Sender};
 use tidegate_transfer::produce::transfer::{PositionFormat, Transfer};
 use tidegate_transfer::record::feed;
-use tidegate_transfer::record::input::Bound;
+use tidegate_transfer::record::input::SizeLimit;
 use tidegate_transfer::record::progress::Progress;
 use tidegate_transfer::record::read::require_partitions;
 use tidegate_transfer::signals::Signals;
@@ -61,7 +61,7 @@ async fn produce(
         codec: arguments.codec(),
         batch_bytes: arguments.batch_bytes,
         linger: arguments.linger,
-        try_for: arguments.try_for,
+        retry_for: arguments.retry_for,
     };
     let sender = Sender::start(&options, client, topic, invocation.timeout())?;
     let is_typed = plan.only.is_none() && plan.is_stdin() && std::io::stdin().is_terminal();
@@ -106,7 +106,7 @@ fn open_input(mut plan: Plan, from_line: u64, topic: &TopicDescription) -> Resul
 }
 
 /// The largest record that the topic accepts.
-fn record_bound(topic: &TopicDescription) -> Bound {
+fn record_bound(topic: &TopicDescription) -> SizeLimit {
     let bytes = topic.config.get("max.message.bytes").and_then(|entry| entry.value.parse().ok());
-    Bound::of_batches(bytes.unwrap_or(tidegate_types::limits::BATCH_BYTES_DEFAULT))
+    SizeLimit::of_batches(bytes.unwrap_or(tidegate_types::limits::BATCH_BYTES_DEFAULT))
 }

@@ -88,13 +88,13 @@ pub(crate) enum QueueCommand {
         yes: bool,
     },
     /// Show open records without leasing them
-    #[command(after_help = "Examples:\n  tidegate queue peek mail\n  tidegate queue peek mail --state timed\n  \
+    #[command(after_help = "Examples:\n  tidegate queue peek mail\n  tidegate queue peek mail --state delayed\n  \
         tidegate queue peek billing --key u17")]
     Peek {
         /// The queue's name
         queue: String,
         /// Only records in this state [default without --key: ready]
-        #[arg(long, value_name = "STATE", value_parser = ["ready", "waiting", "timed", "leased", "dying"])]
+        #[arg(long, value_name = "STATE", value_parser = ["ready", "blocked", "delayed", "leased", "dead_lettering"])]
         state: Option<String>,
         /// With the order `key`: only the records of this key
         #[arg(short, long, value_name = "KEY", allow_hyphen_values = true)]
@@ -117,10 +117,10 @@ pub(crate) enum QueueCommand {
     },
     /// Deliver dead letters again
     #[command(after_help = "Examples:\n  tidegate queue redrive mail --all\n  tidegate queue redrive mail 17 18")]
-    Redrive(Letters),
+    Redrive(DeadLetterArguments),
     /// Give dead letters up. They stay in their topic
     #[command(after_help = "Examples:\n  tidegate queue discard mail 17\n  tidegate queue discard mail --before 100")]
-    Discard(Letters),
+    Discard(DeadLetterArguments),
     /// Make a new secret for the pushes of a queue. The last one signs too for 24 hours
     #[command(after_help = "Examples:\n  tidegate queue rotate-secret hooks")]
     RotateSecret(Name),
@@ -139,7 +139,7 @@ pub(crate) struct Name {
 
 #[derive(Debug, clap::Args)]
 #[command(group(clap::ArgGroup::new("letters").required(true)))]
-pub(crate) struct Letters {
+pub(crate) struct DeadLetterArguments {
     /// The queue's name
     queue: String,
     /// Offsets in the dead-letter topic, as `queue dead` shows them
@@ -153,7 +153,7 @@ pub(crate) struct Letters {
     all: bool,
 }
 
-impl Letters {
+impl DeadLetterArguments {
     fn chosen(&self) -> DeadLetters {
         match self.before {
             Some(offset) => DeadLetters::Before(offset),
@@ -261,7 +261,7 @@ async fn confirm(client: &Client, name: &str, is_confirmed: bool, what: &str) ->
         return Ok(());
     }
     let status = client.describe_queue(name).await?.status.unwrap_or_default();
-    let open = status.unread + status.ready + status.waiting + status.timed + status.leased + status.dying;
+    let open = status.unread + status.ready + status.blocked + status.delayed + status.leased + status.dead_lettering;
     let open = things(open, "unfinished record");
     Err(Failure::Unconfirmed(format!("queue {name} has {open}, and was not {what}; confirm with --yes")))
 }

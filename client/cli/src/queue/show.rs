@@ -7,7 +7,7 @@ use tidegate_client::queue::{LongKey, PeekedRecord, PushAttempt, Queue, QueueSet
 use tidegate_transfer::failure::Failure;
 use tidegate_transfer::syntax::time::{shown, took};
 use tidegate_transfer::terminal::numbers::count;
-use tidegate_transfer::terminal::output::{CellColor, Field, Format, Look, Output, paint, styled_table};
+use tidegate_transfer::terminal::output::{CellColor, Field, Format, Output, OutputStyle, paint, styled_table};
 use tidegate_transfer::terminal::screen::{cut, visible};
 use tidegate_types::amount;
 
@@ -18,7 +18,7 @@ const TEXT_WIDTH: usize = 40;
 
 pub(super) fn list(queues: &[Queue], output: &Output) -> Result<(), Failure> {
     let row = |queue: &Queue| {
-        let figure =
+        let counter =
             |of: fn(&QueueStatus) -> u64| queue.status.as_ref().map_or_else(|| "?".into(), |it| Field::count(of(it)));
         let age =
             queue.status.as_ref().and_then(|status| Duration::try_from_secs_f64(status.oldest_ready_seconds?).ok());
@@ -26,16 +26,16 @@ pub(super) fn list(queues: &[Queue], output: &Output) -> Result<(), Failure> {
             safe(&queue.name).into(),
             state(queue),
             listed(queue.settings.topics.iter().flatten()).into(),
-            figure(|it| it.unread + it.ready),
-            figure(|it| it.waiting),
-            figure(|it| it.timed),
-            figure(|it| it.leased),
-            figure(|it| it.dying + it.dead),
+            counter(|it| it.unread + it.ready),
+            counter(|it| it.blocked),
+            counter(|it| it.delayed),
+            counter(|it| it.leased),
+            counter(|it| it.dead_lettering + it.dead),
             age.map_or_else(|| "-".to_owned(), took).into(),
         ]
     };
-    let head = ["QUEUE", "STATE", "TOPICS", "READY", "WAITING", "TIMED", "LEASED", "DEAD", "AGE"];
-    output.list(queues, |queue| safe(&queue.name), |look| styled_table(look, &head, queues.iter().map(row)))
+    let head = ["QUEUE", "STATE", "TOPICS", "READY", "BLOCKED", "DELAYED", "LEASED", "DEAD", "AGE"];
+    output.list(queues, |queue| safe(&queue.name), |style| styled_table(style, &head, queues.iter().map(row)))
 }
 
 fn state(queue: &Queue) -> Field {
@@ -48,23 +48,23 @@ fn state(queue: &Queue) -> Field {
 }
 
 pub(super) fn describe(queue: &Queue, output: &Output) -> Result<(), Failure> {
-    output.named(&safe(&queue.name), queue, |look| {
+    output.named(&safe(&queue.name), queue, |style| {
         let status = queue.status.clone().unwrap_or_default();
         let paused = if queue.settings.paused == Some(true) { ": paused" } else { "" };
         let facts = settings(&queue.settings)
             .into_iter()
             .chain([("runs as", queue.settings.runs_as.clone())])
-            .chain(figures(&status));
+            .chain(counters(&status));
         let stalls = status
             .stalls
             .iter()
-            .map(|it| paint(look.colour, CellColor::Bad, &safe(&format!("stalled: {}", it.detail))));
+            .map(|it| paint(style.colour, CellColor::Bad, &safe(&format!("stalled: {}", it.detail))));
 
         let mut lines = vec![format!("queue {}{paused}", safe(&queue.name))];
         lines.extend(facts.filter_map(|(name, value)| Some(format!("  {name:<14}{}", safe(&value?)))));
         lines.extend(stalls);
         lines.extend(
-            status.longest_keys.filter(|keys| !keys.is_empty()).map(|keys| format!("\n{}", keys_table(look, &keys))),
+            status.longest_keys.filter(|keys| !keys.is_empty()).map(|keys| format!("\n{}", keys_table(style, &keys))),
         );
         lines.join("\n")
     })
@@ -90,21 +90,23 @@ fn settings(settings: &QueueSettings) -> [(&'static str, Option<String>); 8] {
     ]
 }
 
-fn figures(status: &QueueStatus) -> [(&'static str, Option<String>); 4] {
-    let text = |figures: &[(u64, &str)]| {
-        let parts =
-            figures.iter().filter(|(number, _)| *number > 0).map(|(number, name)| format!("{} {name}", count(*number)));
+fn counters(status: &QueueStatus) -> [(&'static str, Option<String>); 4] {
+    let text = |counters: &[(u64, &str)]| {
+        let parts = counters
+            .iter()
+            .filter(|(number, _)| *number > 0)
+            .map(|(number, name)| format!("{} {name}", count(*number)));
         Some(Vec::from_iter(parts).join(", ")).filter(|text| !text.is_empty())
     };
-    let QueueStatus { unread, ready, waiting, timed, leased, dying, .. } = *status;
+    let QueueStatus { unread, ready, blocked, delayed, leased, dead_lettering, .. } = *status;
     let QueueTotals { acknowledged, dead, expired, compacted, lost, skipped } = status.totals;
     let open = text(&[
         (unread, "unread"),
         (ready, "ready"),
-        (waiting, "behind their key"),
-        (timed, "timed"),
+        (blocked, "blocked by key"),
+        (delayed, "delayed"),
         (leased, "leased"),
-        (dying, "dying"),
+        (dead_lettering, "being dead-lettered"),
         (status.dead, "dead"),
     ]);
     let ended = text(&[
@@ -123,7 +125,7 @@ fn figures(status: &QueueStatus) -> [(&'static str, Option<String>); 4] {
     ]
 }
 
-fn keys_table(look: Look, keys: &[LongKey]) -> String {
+fn keys_table(style: OutputStyle, keys: &[LongKey]) -> String {
     let row = |it: &LongKey| {
         vec![
             safe(&it.topic).into(),
@@ -134,7 +136,7 @@ fn keys_table(look: Look, keys: &[LongKey]) -> String {
             listed(&it.error).into(),
         ]
     };
-    styled_table(look, &["TOPIC", "KEY", "RECORDS", "FIRST IS", "FAILURES", "ERROR"], keys.iter().map(row))
+    styled_table(style, &["TOPIC", "KEY", "RECORDS", "FIRST IS", "FAILURES", "ERROR"], keys.iter().map(row))
 }
 
 pub(super) fn answer(attempt: &PushAttempt) -> String {
@@ -167,7 +169,7 @@ fn records_table(
 ) -> Result<(), Failure> {
     let texts = Vec::from_iter(records.iter().map(|it| &it.json));
     match output.format() {
-        Format::Table | Format::Wide => output.text(&styled_table(output.look(), head, records.iter().map(row))),
+        Format::Table | Format::Wide => output.text(&styled_table(output.style(), head, records.iter().map(row))),
         Format::Name => output.text(&Vec::from_iter(records.iter().map(|it| safe(&it.id))).join("\n")),
         Format::Json | Format::Ndjson => output.list(&texts, |_| String::new(), |_| String::new()),
         Format::Yaml => {

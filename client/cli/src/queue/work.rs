@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, waitid};
-use tidegate_client::queue::{Job, Verdict};
+use tidegate_client::queue::{AckType, Job};
 use tidegate_transfer::failure::Failure;
 use tidegate_transfer::signals::Signals;
 use tidegate_transfer::syntax::time::parse_positive_duration;
@@ -144,7 +144,7 @@ impl Runner<'_> {
         while timeout(time, running.changed()).await.is_ok() || *running.borrow() > 0 {}
     }
 
-    async fn handle(&self, job: Job) -> Verdict {
+    async fn handle(&self, job: Job) -> AckType {
         let place = safe(&format!("{}-{}@{}", job.topic, job.record.partition, job.record.offset));
         let delivery = job.delivery;
         let ended = async { Running::start(self, job, &place)?.end().await }.await;
@@ -153,27 +153,27 @@ impl Runner<'_> {
             Err(error) => {
                 self.error.set(Some(error));
                 self.must_stop.notify_one();
-                return Verdict::Release;
+                return AckType::Release;
             }
         };
         if status.success() {
             self.done.update(|done| done + 1);
-            return Verdict::Ack;
+            return AckType::Ack;
         }
 
         // The command has failed because of its reader, as in `| head`. So would each further one.
         if has_lost_reader() {
             self.must_stop.notify_one();
-            return Verdict::Release;
+            return AckType::Release;
         }
 
         self.failed.update(|failed| failed + 1);
         let error = status.code().map_or_else(|| status.to_string(), |code| format!("exit code {code}"));
         self.output.note(&format!("{place}: {error} in delivery {delivery}"));
         if status.code() == Some(EXIT_REJECT) {
-            Verdict::Reject { error }
+            AckType::Reject { error }
         } else {
-            Verdict::Nack { error, delay: None }
+            AckType::Nack { error, delay: None }
         }
     }
 }

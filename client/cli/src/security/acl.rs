@@ -1,10 +1,10 @@
 //! `acl …`: lists, changes and checks the rules for who may do what.
 
 use tidegate_client::security::{
-    Acl, AclChange, AclFilter, AclQuestion, AclTemplate, Grant, NamePattern, Operation, PatternType, Permission,
+    Acl, AclChange, AclCheck, AclFilter, AclTemplate, Grant, NamePattern, Operation, PatternType, Permission,
 };
 use tidegate_transfer::failure::Failure;
-use tidegate_transfer::terminal::output::{CellColor, Field, Look, paint, styled_table};
+use tidegate_transfer::terminal::output::{CellColor, Field, OutputStyle, paint, styled_table};
 
 use super::words::{Resource, api_name, operation, principal, resource_text, safe};
 use crate::invocation::Invocation;
@@ -199,7 +199,7 @@ async fn list(arguments: &ListArguments, invocation: &Invocation) -> Result<(), 
             safe(&acl.host)
         )
     };
-    invocation.output.list(&acls, name, |look| table(look, &acls))
+    invocation.output.list(&acls, name, |style| table(style, &acls))
 }
 
 async fn alter(change: &AclChange, invocation: &Invocation) -> Result<(), Failure> {
@@ -209,9 +209,9 @@ async fn alter(change: &AclChange, invocation: &Invocation) -> Result<(), Failur
     if is_removal && changed.removed.is_empty() {
         return Err(Failure::NotFound("there is no such ACL; `tidegate acl list` lists them".to_owned()));
     }
-    invocation.output.result(&changed, |look| match (is_removal, changed.added.is_empty()) {
-        (true, _) => format!("removed:\n{}", table(look, &changed.removed)),
-        (false, false) => format!("added:\n{}", table(look, &changed.added)),
+    invocation.output.result(&changed, |style| match (is_removal, changed.added.is_empty()) {
+        (true, _) => format!("removed:\n{}", table(style, &changed.removed)),
+        (false, false) => format!("added:\n{}", table(style, &changed.added)),
         (false, true) => "nothing was added: the ACLs exist already".to_owned(),
     })
 }
@@ -220,7 +220,7 @@ async fn check(arguments: &CheckArguments, invocation: &Invocation) -> Result<()
     if arguments.resource.pattern == PatternType::Prefixed {
         return Err(Failure::Usage("a check is about one resource: its name cannot end with *".to_owned()));
     }
-    let question = AclQuestion {
+    let question = AclCheck {
         principal: arguments.principal.clone(),
         groups: arguments
             .member_of
@@ -233,19 +233,19 @@ async fn check(arguments: &CheckArguments, invocation: &Invocation) -> Result<()
         name: arguments.resource.named(),
     };
     let decision = invocation.read_client()?.check_acl(&question).await?;
-    invocation.output.result(&decision, |look| {
-        let verdict = if decision.allowed {
-            paint(look.colour, CellColor::Good, "allowed")
+    invocation.output.result(&decision, |style| {
+        let label = if decision.allowed {
+            paint(style.colour, CellColor::Good, "allowed")
         } else {
-            paint(look.colour, CellColor::Bad, "denied")
+            paint(style.colour, CellColor::Bad, "denied")
         };
-        let acls = if decision.acls.is_empty() { String::new() } else { table(look, &decision.acls) };
-        format!("{verdict}: {}\n\n{acls}", safe(&decision.detail))
+        let acls = if decision.acls.is_empty() { String::new() } else { table(style, &decision.acls) };
+        format!("{label}: {}\n\n{acls}", safe(&decision.detail))
     })?;
     if decision.allowed { Ok(()) } else { Err(Failure::CheckFailed) }
 }
 
-pub(super) fn table(look: Look, acls: &[Acl]) -> String {
+pub(super) fn table(style: OutputStyle, acls: &[Acl]) -> String {
     let row = |acl: &Acl| {
         let colour = if acl.permission == Permission::Deny { CellColor::Bad } else { CellColor::Plain };
         let permission = Field::new(colour, acl.permission.to_string());
@@ -257,5 +257,5 @@ pub(super) fn table(look: Look, acls: &[Acl]) -> String {
             safe(&acl.host).into(),
         ]
     };
-    styled_table(look, &["PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE", "HOST"], acls.iter().map(row))
+    styled_table(style, &["PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE", "HOST"], acls.iter().map(row))
 }

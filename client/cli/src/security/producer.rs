@@ -2,7 +2,7 @@
 
 use tidegate_client::security::ProducerName;
 use tidegate_transfer::failure::Failure;
-use tidegate_transfer::terminal::output::{Field, Look, styled_table};
+use tidegate_transfer::terminal::output::{Field, OutputStyle, styled_table};
 
 use super::words::{principal, safe};
 use crate::invocation::Invocation;
@@ -40,7 +40,7 @@ pub(crate) fn run(command: &ProducerCommand, invocation: &Invocation) -> Result<
         match command {
             ProducerCommand::List { principal } => {
                 let names = invocation.read_client()?.list_producer_names(principal.as_deref()).await?;
-                output.list(&names, |it| safe(&it.name), |look| table(look, &names))
+                output.list(&names, |it| safe(&it.name), |style| table(style, &names))
             }
             ProducerCommand::Unbind { principal, name, .. } => {
                 let client = invocation.client()?;
@@ -57,9 +57,9 @@ pub(crate) fn run(command: &ProducerCommand, invocation: &Invocation) -> Result<
     }))
 }
 
-fn table(look: Look, names: &[ProducerName]) -> String {
+fn table(style: OutputStyle, names: &[ProducerName]) -> String {
     let row = |it: &ProducerName| {
         vec![safe(&it.principal).into(), safe(&it.name).into(), Field::number(it.epoch.to_string())]
     };
-    styled_table(look, &["PRINCIPAL", "NAME", "EPOCH"], names.iter().map(row))
+    styled_table(style, &["PRINCIPAL", "NAME", "EPOCH"], names.iter().map(row))
 }

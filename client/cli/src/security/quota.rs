@@ -2,7 +2,7 @@
 
 use tidegate_client::security::{Quota, Rate, Usage};
 use tidegate_transfer::failure::Failure;
-use tidegate_transfer::terminal::output::{Field, Look, styled_table};
+use tidegate_transfer::terminal::output::{Field, OutputStyle, styled_table};
 
 use super::words::{principal, safe};
 use crate::invocation::Invocation;
@@ -71,11 +71,11 @@ pub(crate) fn run(command: &QuotaCommand, invocation: &Invocation) -> Result<(),
         match command {
             QuotaCommand::List => {
                 let quotas = invocation.read_client()?.list_quotas().await?;
-                output.list(&quotas, |quota| safe(&quota.principal), |look| table(look, &quotas))
+                output.list(&quotas, |quota| safe(&quota.principal), |style| table(style, &quotas))
             }
             QuotaCommand::Usage { principal } => {
                 let usage = invocation.read_client()?.list_usage(principal.as_deref()).await?;
-                output.list(&usage, |it| safe(&it.principal), |look| usage_table(look, &usage))
+                output.list(&usage, |it| safe(&it.principal), |style| usage_table(style, &usage))
             }
             QuotaCommand::Set { principal, rate } => {
                 let none = || Failure::Usage("a quota needs a limit, such as --requests-per-second 100".to_owned());
@@ -83,7 +83,7 @@ pub(crate) fn run(command: &QuotaCommand, invocation: &Invocation) -> Result<(),
                     .client()?
                     .set_quota(&Quota { principal: principal.clone(), rate: rate.rate().ok_or_else(none)? })
                     .await?;
-                output.named(principal, &quota, |look| table(look, std::slice::from_ref(&quota)))
+                output.named(principal, &quota, |style| table(style, std::slice::from_ref(&quota)))
             }
             QuotaCommand::Remove { principal } => {
                 let client = invocation.client()?;
@@ -104,14 +104,14 @@ pub(super) fn rate_fields(rate: &Rate) -> [Field; 4] {
         .map(|limit| limit.map_or_else(|| Field::number("-"), Field::count))
 }
 
-fn table(look: Look, quotas: &[Quota]) -> String {
+fn table(style: OutputStyle, quotas: &[Quota]) -> String {
     let row = |quota: &Quota| [safe(&quota.principal).into()].into_iter().chain(rate_fields(&quota.rate)).collect();
-    styled_table(look, &[&["PRINCIPAL"], &RATE_COLUMNS[..]].concat(), quotas.iter().map(row))
+    styled_table(style, &[&["PRINCIPAL"], &RATE_COLUMNS[..]].concat(), quotas.iter().map(row))
 }
 
-fn usage_table(look: Look, usage: &[Usage]) -> String {
+fn usage_table(style: OutputStyle, usage: &[Usage]) -> String {
     let row = |it: &Usage| {
-        vec![safe(&it.principal).into(), safe(&it.pool).into(), Field::count(it.used), Field::count(it.limit)]
+        vec![safe(&it.principal).into(), safe(&it.resource).into(), Field::count(it.used), Field::count(it.limit)]
     };
-    styled_table(look, &["PRINCIPAL", "POOL", "USED", "LIMIT"], usage.iter().map(row))
+    styled_table(style, &["PRINCIPAL", "RESOURCE", "USED", "LIMIT"], usage.iter().map(row))
 }

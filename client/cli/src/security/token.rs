@@ -6,7 +6,7 @@ use tidegate_client::security::{
 };
 use tidegate_transfer::failure::Failure;
 use tidegate_transfer::syntax::time::shown;
-use tidegate_transfer::terminal::output::{Field, Look, Output, styled_table};
+use tidegate_transfer::terminal::output::{Field, Output, OutputStyle, styled_table};
 
 use super::quota::{RATE_COLUMNS, RateArguments, rate_fields};
 use super::words::{end_text, lifetime, listed, operation, principal, safe, scope_text};
@@ -151,7 +151,7 @@ pub(crate) fn run(command: &TokenCommand, invocation: &Invocation) -> Result<(),
             TokenCommand::List { principal } => {
                 let mut tokens = invocation.read_client()?.list_tokens(principal.as_deref()).await?;
                 tokens.sort_by_key(|token| token.created_at);
-                output.list(&tokens, |token| safe(&token.id), |look| table(look, &tokens))
+                output.list(&tokens, |token| safe(&token.id), |style| table(style, &tokens))
             }
             TokenCommand::Revoke { id } => {
                 warn_of_effects(&invocation.client()?.revoke_token(id).await?, output);
@@ -183,12 +183,12 @@ pub(super) fn show_created(created: &CreatedToken, output: &Output) -> Result<()
     output.result(created, |_| safe(created.token.expose()))
 }
 
-pub(super) fn table(look: Look, tokens: &[TokenInfo]) -> String {
+pub(super) fn table(style: OutputStyle, tokens: &[TokenInfo]) -> String {
     let row = |token: &TokenInfo| {
         let mut row: Vec<Field> = [&token.id, &token.kind, &token.principal].map(|text| safe(text).into()).into();
         let end = token.expires_at.map_or_else(|| "never".to_owned(), shown);
         row.extend([listed(&token.name), end, listed(token.scope.as_ref().map(scope_text))].map(Field::from));
-        if look.wide {
+        if style.wide {
             let can_mint = if token.can_mint { "yes" } else { "no" }.to_owned();
             row.extend([shown(token.created_at), listed(&token.parent_id), can_mint].map(Field::from));
             row.extend(rate_fields(&token.rate.unwrap_or_default()));
@@ -196,8 +196,8 @@ pub(super) fn table(look: Look, tokens: &[TokenInfo]) -> String {
         row
     };
     let mut columns = vec!["ID", "KIND", "PRINCIPAL", "NAME", "ENDS", "SCOPE"];
-    if look.wide {
+    if style.wide {
         columns.extend(["CREATED", "PARENT", "CAN MINT"].into_iter().chain(RATE_COLUMNS));
     }
-    styled_table(look, &columns, tokens.iter().map(row))
+    styled_table(style, &columns, tokens.iter().map(row))
 }

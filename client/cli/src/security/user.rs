@@ -5,7 +5,7 @@ use tidegate_client::Client;
 use tidegate_client::security::{Acl, AclFilter, FailedLogins, TokenInfo, User, UserChange};
 use tidegate_transfer::failure::Failure;
 use tidegate_transfer::syntax::time::shown;
-use tidegate_transfer::terminal::output::{Field, Look, styled_table};
+use tidegate_transfer::terminal::output::{Field, OutputStyle, styled_table};
 
 use super::token::{TokenArguments, show_created};
 use super::words::{listed, safe};
@@ -98,15 +98,15 @@ pub(crate) fn run(command: &UserCommand, invocation: &Invocation) -> Result<(), 
             }
             UserCommand::List => {
                 let users = invocation.watched(invocation.read_client()?.list_users()).await?;
-                output.list(&users, |user| safe(&user.name), |look| table(look, &users))
+                output.list(&users, |user| safe(&user.name), |style| table(style, &users))
             }
             UserCommand::FailedLogins => {
                 let failed = invocation.watched(invocation.read_client()?.list_failed_logins()).await?;
-                output.list(&failed, |entry| safe(&entry.address), |look| failures_table(look, &failed))
+                output.list(&failed, |entry| safe(&entry.address), |style| failures_table(style, &failed))
             }
             UserCommand::Describe { user } => {
                 let details = invocation.watched(Details::of(&invocation.read_client()?, user)).await?;
-                output.named(user, &details, |look| details.text(look))
+                output.named(user, &details, |style| details.text(style))
             }
             UserCommand::Passwd { user } => {
                 // A change of an unknown user would create it.
@@ -161,26 +161,26 @@ impl Details {
         Ok(Self { user, acls, tokens })
     }
 
-    fn text(&self, look: Look) -> String {
-        let mut tables = vec![table(look, std::slice::from_ref(&self.user))];
-        tables.extend((!self.acls.is_empty()).then(|| acl::table(look, &self.acls)));
-        tables.extend((!self.tokens.is_empty()).then(|| token::table(look, &self.tokens)));
+    fn text(&self, style: OutputStyle) -> String {
+        let mut tables = vec![table(style, std::slice::from_ref(&self.user))];
+        tables.extend((!self.acls.is_empty()).then(|| acl::table(style, &self.acls)));
+        tables.extend((!self.tokens.is_empty()).then(|| token::table(style, &self.tokens)));
         tables.iter().map(|table| table.trim_end()).collect::<Vec<_>>().join("\n\n")
     }
 }
 
-fn table(look: Look, users: &[User]) -> String {
+fn table(style: OutputStyle, users: &[User]) -> String {
     let row = |user: &User| {
         let password = if user.has_password { "yes" } else { "no" }.to_owned();
         [safe(&user.name), listed(&user.groups), password, shown(user.created_at)].map(Field::from).into()
     };
-    styled_table(look, &["USER", "GROUPS", "PASSWORD", "CREATED"], users.iter().map(row))
+    styled_table(style, &["USER", "GROUPS", "PASSWORD", "CREATED"], users.iter().map(row))
 }
 
-fn failures_table(look: Look, failed: &[FailedLogins]) -> String {
+fn failures_table(style: OutputStyle, failed: &[FailedLogins]) -> String {
     let row = |entry: &FailedLogins| {
         let throttled = if entry.throttled { "yes" } else { "no" }.to_owned();
         [safe(&entry.address), entry.failures.to_string(), throttled, listed(&entry.users)].map(Field::from).into()
     };
-    styled_table(look, &["ADDRESS", "FAILURES", "THROTTLED", "USERS"], failed.iter().map(row))
+    styled_table(style, &["ADDRESS", "FAILURES", "THROTTLED", "USERS"], failed.iter().map(row))
 }

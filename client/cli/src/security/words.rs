@@ -80,7 +80,7 @@ pub(super) fn scope_text(scope: &Scope) -> String {
         .chain(scope.groups.iter().map(|group| text("group", group)))
         .chain(scope.transactional_ids.iter().map(|name| text("transactional_id", name)));
     let resources = named.chain(scope.cluster.then(|| "cluster".to_owned()));
-    let rights = format!("{} on {}", listed(scope.actions.iter().map(Operation::to_string)), listed(resources));
+    let permissions = format!("{} on {}", listed(scope.actions.iter().map(Operation::to_string)), listed(resources));
 
     let writes = scope.writes.iter().map(|rule| {
         let key = rule.key.clone().or(rule.key_prefix.as_ref().map(|prefix| format!("{prefix}*")));
@@ -88,7 +88,7 @@ pub(super) fn scope_text(scope: &Scope) -> String {
         format!("; writes {}", listed(key.map(|key| format!("key {key}")).into_iter().chain(headers)))
     });
     let filter = scope.filter.iter().map(|filter| format!("; reads {}", safe(filter)));
-    writes.chain(filter).fold(rights, |text, rule| text + &rule)
+    writes.chain(filter).fold(permissions, |text, rule| text + &rule)
 }
 
 /// The texts with commas, or `-` if there is none.

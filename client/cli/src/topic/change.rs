@@ -188,11 +188,11 @@ pub(super) fn caution<'k>(keys: impl Iterator<Item = &'k str>, output: &Output) 
 
 pub(super) fn show(plans: &[Plan], output: &Output) -> Result<(), Failure> {
     match plans {
-        [plan] => output.named(&plan.topic, plan, |look| plan.text(look)),
+        [plan] => output.named(&plan.topic, plan, |style| plan.text(style)),
         _ => output.list(
             plans,
             |p| p.topic.clone(),
-            |look| plans.iter().map(|p| p.text(look)).collect::<Vec<_>>().join("\n\n"),
+            |style| plans.iter().map(|p| p.text(style)).collect::<Vec<_>>().join("\n\n"),
         ),
     }
 }

@@ -6,7 +6,7 @@ use clap_complete::ArgValueCompleter;
 use serde::Serialize;
 use tidegate_client::{Client, PartitionDescription, TopicDescription};
 use tidegate_transfer::failure::Failure;
-use tidegate_transfer::terminal::output::{CellColor, Field, Look, Output, styled_table};
+use tidegate_transfer::terminal::output::{CellColor, Field, Output, OutputStyle, styled_table};
 
 use super::list::{count, describe_all, number};
 use crate::syntax::topic_name;
@@ -108,11 +108,11 @@ pub(super) async fn health(client: &Client, arguments: &HealthArguments, output:
     let problems: Vec<TopicProblem> =
         node_problems(&topics).into_iter().chain(topics.iter().flat_map(partition_problems)).collect();
     let checked: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
-    output.list(&problems, TopicProblem::name, |look| health_text(look, &problems, checked, topics.len()))?;
+    output.list(&problems, TopicProblem::name, |style| health_text(style, &problems, checked, topics.len()))?;
     if problems.is_empty() { Ok(()) } else { Err(Failure::CheckFailed) }
 }
 
-fn health_text(look: Look, problems: &[TopicProblem], checked: usize, topics: usize) -> String {
+fn health_text(style: OutputStyle, problems: &[TopicProblem], checked: usize, topics: usize) -> String {
     if problems.is_empty() {
         return format!("{} in {}: all healthy", count(checked, "partition"), count(topics, "topic"));
     }
@@ -126,7 +126,7 @@ fn health_text(look: Look, problems: &[TopicProblem], checked: usize, topics: us
             a.detail.as_str().into(),
         ]
     };
-    let table = styled_table(look, &["TOPIC", "PARTITION", "PROBLEM", "MEANING"], problems.iter().map(row));
+    let table = styled_table(style, &["TOPIC", "PARTITION", "PROBLEM", "MEANING"], problems.iter().map(row));
     let partitions: BTreeSet<_> = problems.iter().filter(|a| a.partition.is_some()).map(TopicProblem::name).collect();
     if partitions.is_empty() {
         return format!("{table}\n\nthis affects all topics");

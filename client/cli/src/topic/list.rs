@@ -9,7 +9,7 @@ use tidegate_client::{
 use tidegate_transfer::failure::Failure;
 use tidegate_transfer::record::position::PositionArgument;
 use tidegate_transfer::syntax::time;
-use tidegate_transfer::terminal::output::{CellColor, Field, Format, Look, Output, styled_table};
+use tidegate_transfer::terminal::output::{CellColor, Field, Format, Output, OutputStyle, styled_table};
 use tidegate_types::time::SystemClock;
 use tidegate_types::{Clock, amount};
 
@@ -112,12 +112,12 @@ pub(super) async fn list(client: &Client, arguments: &ListArguments, output: &Ou
             .map_or_else(|| "there are no topics".to_owned(), |p| format!("no topic matches '{p}'"));
         output.note(&which);
     }
-    let descriptions = if output.look().wide {
+    let descriptions = if output.style().wide {
         describe_all(client, topics.iter().map(|t| t.name.clone()).collect()).await?
     } else {
         Vec::new()
     };
-    output.list(&topics, |topic| topic.name.clone(), |look| list_text(look, &topics, &descriptions))
+    output.list(&topics, |topic| topic.name.clone(), |style| list_text(style, &topics, &descriptions))
 }
 
 /// Describes topics in the given order. Topics that were deleted meanwhile are left out.
@@ -132,7 +132,7 @@ pub(super) async fn describe_all(client: &Client, names: Vec<String>) -> Result<
     calls.buffered(CONCURRENT_CALLS).try_filter_map(async |topic| Ok(topic)).try_collect().await
 }
 
-fn list_text(look: Look, topics: &[TopicSummary], descriptions: &[TopicDescription]) -> String {
+fn list_text(style: OutputStyle, topics: &[TopicSummary], descriptions: &[TopicDescription]) -> String {
     if topics.is_empty() {
         return String::new();
     }
@@ -143,7 +143,7 @@ fn list_text(look: Look, topics: &[TopicSummary], descriptions: &[TopicDescripti
             Field::count(topic.partition_count.into()),
             Field::count(topic.replication_factor.into()),
         ];
-        if look.wide {
+        if style.wide {
             let description = descriptions.iter().find(|d| d.name == topic.name);
             let or_dash = |text: Option<String>| Field::from(text.unwrap_or_else(|| "-".to_owned()));
             row.push(description.map_or_else(|| Field::number("-"), |d| Field::count(plan::records(d))));
@@ -154,7 +154,7 @@ fn list_text(look: Look, topics: &[TopicSummary], descriptions: &[TopicDescripti
         }
         row
     };
-    styled_table(look, if look.wide { &head } else { &head[..3] }, topics.iter().map(row))
+    styled_table(style, if style.wide { &head } else { &head[..3] }, topics.iter().map(row))
 }
 
 /// A count with its noun, which gets an `s` except for 1.
@@ -181,8 +181,9 @@ pub(super) async fn describe(client: &Client, arguments: &DescribeArguments, out
             Err(error) => return Err(error.into()),
         }
     }
-    let text =
-        |look: Look| topics.iter().map(|topic| describe_text(look, topic, arguments)).collect::<Vec<_>>().join("\n\n");
+    let text = |style: OutputStyle| {
+        topics.iter().map(|topic| describe_text(style, topic, arguments)).collect::<Vec<_>>().join("\n\n")
+    };
     match topics.as_slice() {
         [] => {}
         [topic] if arguments.topics.len() == 1 => output.named(&topic.name, topic, text)?,
@@ -195,7 +196,7 @@ fn is_missing(error: &Error) -> bool {
     error.problem().is_some_and(|problem| problem.code == "topic-not-found")
 }
 
-fn describe_text(look: Look, topic: &TopicDescription, arguments: &DescribeArguments) -> String {
+fn describe_text(style: OutputStyle, topic: &TopicDescription, arguments: &DescribeArguments) -> String {
     let everything = !arguments.partitions && !arguments.config;
     let mut parts = vec![format!(
         "topic {}, {}, {} each\nid {}",
@@ -218,12 +219,12 @@ fn describe_text(look: Look, topic: &TopicDescription, arguments: &DescribeArgum
         parts.push(format!("not healthy:{}", lines.collect::<String>()));
     }
     if everything || arguments.partitions {
-        parts.push(partitions_text(look, &topic.partitions));
+        parts.push(partitions_text(style, &topic.partitions));
     }
     let shown: Vec<_> =
         topic.config.iter().filter(|(_, entry)| arguments.config || entry.source != "default").collect();
     if (everything || arguments.config) && !shown.is_empty() {
-        parts.push(configs_text(look, shown.iter().map(|(key, entry)| (key.as_str(), *entry))));
+        parts.push(configs_text(style, shown.iter().map(|(key, entry)| (key.as_str(), *entry))));
     }
     let hidden = topic.config.len() - shown.len();
     if everything && hidden > 0 {
@@ -236,19 +237,22 @@ fn describe_text(look: Look, topic: &TopicDescription, arguments: &DescribeArgum
 }
 
 /// A table of configs of a topic or of the cluster.
-pub(crate) fn configs_text<'a>(look: Look, configs: impl Iterator<Item = (&'a str, &'a ConfigEntry)>) -> String {
+pub(crate) fn configs_text<'a>(
+    style: OutputStyle,
+    configs: impl Iterator<Item = (&'a str, &'a ConfigEntry)>,
+) -> String {
     let row = |(key, entry): (&str, &ConfigEntry)| {
         let description = config_keys::description(key);
         let means = amount::readable(key, &entry.value).map_or_else(String::new, |means| format!(" ({means})"));
         let mut row = vec![Field::from(key), format!("{}{means}", entry.value).into(), entry.source.as_str().into()];
-        if look.wide {
+        if style.wide {
             row.push(description.into());
         }
         row
     };
     styled_table(
-        look,
-        if look.wide { &["CONFIG", "VALUE", "SOURCE", "MEANING"] } else { &["CONFIG", "VALUE", "SOURCE"] },
+        style,
+        if style.wide { &["CONFIG", "VALUE", "SOURCE", "MEANING"] } else { &["CONFIG", "VALUE", "SOURCE"] },
         configs.map(row),
     )
 }
@@ -261,7 +265,7 @@ fn ids(nodes: &[u64]) -> String {
     nodes.iter().map(u64::to_string).collect::<Vec<_>>().join(",")
 }
 
-fn partitions_text(look: Look, partitions: &[PartitionDescription]) -> String {
+fn partitions_text(style: OutputStyle, partitions: &[PartitionDescription]) -> String {
     let head = ["PARTITION", "LEADER", "REPLICAS", "IN SYNC", "EARLIEST", "LATEST", "SIZE", "RECORDS", "EPOCH"];
     let row = |p: &PartitionDescription| {
         let leader = number(p.leader).coloured(if p.leader.is_none() { CellColor::Bad } else { CellColor::Plain });
@@ -269,7 +273,7 @@ fn partitions_text(look: Look, partitions: &[PartitionDescription]) -> String {
         let in_sync = Field::new(if lacks { CellColor::Doubtful } else { CellColor::Plain }, ids(&p.in_sync_replicas));
         let mut row = vec![Field::number(p.partition), leader, ids(&p.replicas).into(), in_sync];
         row.extend([number(p.earliest_offset), number(p.latest_offset), number(p.size_bytes.map(size))]);
-        if look.wide {
+        if style.wide {
             row.push(number(
                 p.latest_offset
                     .zip(p.earliest_offset)
@@ -279,7 +283,7 @@ fn partitions_text(look: Look, partitions: &[PartitionDescription]) -> String {
         }
         row
     };
-    styled_table(look, if look.wide { &head } else { &head[..7] }, partitions.iter().map(row))
+    styled_table(style, if style.wide { &head } else { &head[..7] }, partitions.iter().map(row))
 }
 
 pub(super) async fn offsets(client: &Client, arguments: &OffsetsArguments, output: &Output) -> Result<(), Failure> {
@@ -294,7 +298,7 @@ pub(super) async fn offsets(client: &Client, arguments: &OffsetsArguments, outpu
     output.list(
         &offsets,
         |o| o.partition.to_string(),
-        |look| {
+        |style| {
             let head = ["PARTITION", "EARLIEST", "LATEST", "RECORDS", "LAST STABLE", "OFFSET", "TIMESTAMP"];
             let row = |o: &Offsets| {
                 let mut row = vec![
@@ -310,7 +314,7 @@ pub(super) async fn offsets(client: &Client, arguments: &OffsetsArguments, outpu
                 }
                 row
             };
-            styled_table(look, if arguments.at.is_some() { &head } else { &head[..5] }, offsets.iter().map(row))
+            styled_table(style, if arguments.at.is_some() { &head } else { &head[..5] }, offsets.iter().map(row))
         },
     )
 }
@@ -332,8 +336,9 @@ pub(super) async fn config_get(
     if output.format() == Format::Name {
         return output.text(&topic.config.keys().cloned().collect::<Vec<_>>().join("\n"));
     }
-    output
-        .result(&topic.config, |look| configs_text(look, topic.config.iter().map(|(key, entry)| (key.as_str(), entry))))
+    output.result(&topic.config, |style| {
+        configs_text(style, topic.config.iter().map(|(key, entry)| (key.as_str(), entry)))
+    })
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use tidegate_client::{ConfigEntry, NewTopic, TopicDescription};
 use tidegate_transfer::syntax::setting::{name, value};
-use tidegate_transfer::terminal::output::{CellColor, Field, Look, paint, styled_table};
+use tidegate_transfer::terminal::output::{CellColor, Field, OutputStyle, paint, styled_table};
 use tidegate_types::{amount, cluster_config, topic_config};
 
 /// The effect of a change on one topic or on the cluster.
@@ -84,7 +84,7 @@ impl Plan {
         Self { applied: true, ..self }
     }
 
-    pub(crate) fn text(&self, look: Look) -> String {
+    pub(crate) fn text(&self, style: OutputStyle) -> String {
         let subject = if self.topic.is_empty() { "cluster".to_owned() } else { format!("topic {}", self.topic) };
         let (would, did) = match self.action {
             "create" => ("would be created", "created"),
@@ -94,7 +94,7 @@ impl Plan {
         };
         let head = format!("{subject} {}:", if self.applied { did } else { would });
         let has_warnings = self.destroys() && !self.applied;
-        let head = paint(look.colour, if has_warnings { CellColor::Bad } else { CellColor::Plain }, &head);
+        let head = paint(style.colour, if has_warnings { CellColor::Bad } else { CellColor::Plain }, &head);
         let row = |change: &Change| {
             let mut row = vec![
                 Field::from(name(&change.pointer)),
@@ -109,7 +109,7 @@ impl Plan {
         };
         let titles = ["KEY", "BEFORE", "", "AFTER", "LOSES"];
         let titles = if has_warnings { &titles[..] } else { &titles[..4] };
-        format!("{head}\n{}", styled_table(look, titles, self.changes.iter().map(row)))
+        format!("{head}\n{}", styled_table(style, titles, self.changes.iter().map(row)))
     }
 }
 
@@ -357,10 +357,10 @@ mod tests {
         assert!(!config_where(only("retention.ms"), &live, &NONE, &policy).destroys());
         assert!(config_where(only("min.cleanable.dirty.ratio"), &live, &NONE, &policy).destroys());
         let plan = config_where(only("retention.ms"), &live, &NONE, &set(&[("retention.ms", Some("86400000"))]));
-        let text = plan.text(Look { wide: false, colour: false, width: None });
+        let text = plan.text(OutputStyle { wide: false, colour: false, width: None });
         assert!(text.contains("604800000 (7 days, default)") && text.contains("86400000 (1 day)"), "{text}");
         assert!(text.contains("records written more than 1 day ago"), "{text}");
-        let coloured = Look { wide: false, colour: true, width: None };
+        let coloured = OutputStyle { wide: false, colour: true, width: None };
         assert!(plan.text(coloured).starts_with('\x1b'), "what would lose records is red");
         assert!(plan.done().text(coloured).starts_with("topic t changed"), "what is done is not");
     }
@@ -379,7 +379,7 @@ mod tests {
             )])
         };
         let hours = cluster(&live("604800000", "default"), &set(&[("log.retention.hours", Some("24"))]));
-        let text = hours.text(Look { wide: false, colour: false, width: None });
+        let text = hours.text(OutputStyle { wide: false, colour: false, width: None });
         assert!(
             hours.destroys()
                 && text.contains("cluster would be changed:")

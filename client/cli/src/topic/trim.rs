@@ -140,7 +140,7 @@ fn show(topic: &str, plan: &[Trimmed], output: &Output) -> Result<(), Failure> {
     output.list(
         plan,
         |one| one.partition.to_string(),
-        |look| {
+        |style| {
             if plan.iter().all(|one| one.records == 0) {
                 return format!("topic {topic}: there are no records before that");
             }
@@ -160,7 +160,8 @@ fn show(topic: &str, plan: &[Trimmed], output: &Output) -> Result<(), Failure> {
                     what.into(),
                 ]
             };
-            let table = styled_table(look, &["PARTITION", "EARLIEST", "", "THEN", "RECORDS", ""], plan.iter().map(row));
+            let table =
+                styled_table(style, &["PARTITION", "EARLIEST", "", "THEN", "RECORDS", ""], plan.iter().map(row));
             format!("topic {topic}:\n{table}")
         },
     )

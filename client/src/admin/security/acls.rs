@@ -95,7 +95,7 @@ pub struct AclFilter {
 
 /// Asks whether a principal may do something.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct AclQuestion {
+pub struct AclCheck {
     /// The principal.
     pub principal: String,
     /// Its groups, as `Group:NAME`.
@@ -113,7 +113,7 @@ pub struct AclQuestion {
     pub name: Option<String>,
 }
 
-/// The answer to an [`AclQuestion`].
+/// The answer to an [`AclCheck`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AclDecision {
     /// Whether the principal may do it.
@@ -154,7 +154,7 @@ impl Client {
     ///
     /// # Errors
     /// A problem `validation-failed`; else as any call.
-    pub async fn check_acl(&self, question: &AclQuestion) -> Result<AclDecision, Error> {
+    pub async fn check_acl(&self, question: &AclCheck) -> Result<AclDecision, Error> {
         self.send(&Call::new(Method::POST, ["security", "acls", "check"]).json(question)?).await?.json()
     }
 }

@@ -11,7 +11,7 @@ mod usage;
 mod users;
 
 pub use acls::{
-    Acl, AclChange, AclChanged, AclDecision, AclFilter, AclQuestion, AclTemplate, Grant, NamePattern, Operation,
+    Acl, AclChange, AclChanged, AclCheck, AclDecision, AclFilter, AclTemplate, Grant, NamePattern, Operation,
     PatternType, Permission, ResourceType,
 };
 pub use quotas::{Quota, Rate};

@@ -13,7 +13,7 @@ pub struct Usage {
     /// The user.
     pub principal: String,
     /// The pool, such as `producer_names` or `filter_bytes`. Its name ends with its unit.
-    pub pool: String,
+    pub resource: String,
     /// What the user holds.
     pub used: u64,
     /// What it may hold now. The limit falls when others take from the pool.

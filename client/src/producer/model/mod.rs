@@ -12,9 +12,9 @@ use std::time::Duration;
 use fastrand::Rng;
 use serde_json::json;
 use tidegate_types::test_volume;
-use tidegate_types::{Codec, ProducerStamp, SideEffects, StoredBatches};
+use tidegate_types::{Codec, ProducerSequence, SideEffects, StoredBatches};
 
-use super::accumulator::{Accumulator, Sending};
+use super::accumulator::{Accumulator, ReadyBatch};
 use super::batch::{Body, record_bytes};
 use super::batch_results::{BatchResult, RefusedRecord};
 use super::*;
@@ -85,20 +85,20 @@ struct World<'c> {
     events: BTreeMap<(Duration, u64), Event>,
     next_event: u64,
     /// The producer's requests without a response.
-    in_flight: HashMap<u64, Sending>,
+    in_flight: HashMap<u64, ReadyBatch>,
     next_request: u64,
     /// Refused requests. No copy of them arrives later; the protocol relies on this.
     refused: HashSet<u64>,
     /// Batches that arrived before an earlier one.
-    too_early: HashSet<(usize, ProducerStamp)>,
+    too_early: HashSet<(usize, ProducerSequence)>,
     /// The record of each value.
     deliveries: Vec<Sent>,
     /// The number of failed records at the last check.
     failed: u64,
     /// The value of each sequence.
-    stamped: HashMap<(usize, ProducerStamp), u64>,
+    sequenced: HashMap<(usize, ProducerSequence), u64>,
     /// The bytes of each batch, by partition, stamp and number of records.
-    bytes: HashMap<(usize, ProducerStamp, usize), Vec<u8>>,
+    bytes: HashMap<(usize, ProducerSequence, usize), Vec<u8>>,
     /// Ids that another producer has fenced.
     fenced_ids: HashSet<i64>,
     config: ProducerConfig,
@@ -157,7 +157,7 @@ impl<'c> World<'c> {
             too_early: HashSet::new(),
             deliveries: Vec::new(),
             failed: 0,
-            stamped: HashMap::new(),
+            sequenced: HashMap::new(),
             bytes: HashMap::new(),
             fenced_ids: HashSet::new(),
             next_id: 0,

@@ -1,33 +1,33 @@
 //! The network: delays, losses and copies of requests and responses, and faults of the node.
 
-use super::partition::{HOLD_TIME, HeldRequest, Message, ProducerEntry, Response};
+use super::partition::{BufferedRequest, Message, ProducerEntry, REORDER_TIMEOUT, Response};
 use super::*;
 
 impl World<'_> {
-    pub(super) fn send(&mut self, sending: Sending) {
-        let Sending { partition, timeout, mut batch, key, topic } = sending;
-        let body = std::mem::replace(&mut batch.body, Body::empty()).encode(Codec::None, batch.stamp).unwrap();
+    pub(super) fn send(&mut self, sending: ReadyBatch) {
+        let ReadyBatch { partition, timeout, mut batch, key, topic } = sending;
+        let body = std::mem::replace(&mut batch.body, Body::empty()).encode(Codec::None, batch.producer).unwrap();
         batch.body = Body::Encoded(body.clone());
         let bytes = body.into_bytes();
         let stored = StoredBatches::new(bytes.clone()).next().unwrap().unwrap();
         stored.verify().unwrap();
-        let stamp = stored.header.producer().expect("every batch has a stamp");
+        let producer = stored.header.producer().expect("every batch has a stamp");
         let value = |text: &[u8]| String::from_utf8_lossy(text).parse::<u64>().unwrap();
         let values: Vec<u64> =
             stored.records().unwrap().iter().map(|record| value(record.unwrap().value.unwrap())).collect();
         let partition = partition as usize;
         for (place, value) in (0..).zip(&values) {
-            let number = (partition, stamp.advanced_by(place));
+            let number = (partition, producer.advanced_by(place));
             assert_eq!(
-                *self.stamped.entry(number).or_insert(*value),
+                *self.sequenced.entry(number).or_insert(*value),
                 *value,
                 "two records with one sequence: {number:?}"
             );
         }
-        let before = self.bytes.entry((partition, stamp, values.len())).or_insert_with(|| bytes.to_vec());
+        let before = self.bytes.entry((partition, producer, values.len())).or_insert_with(|| bytes.to_vec());
         assert_eq!(before, &bytes, "all attempts have the same bytes");
-        self.is_an_id_used_up |= stamp.epoch == i16::MAX;
-        self.counts.raised += u64::from(stamp.epoch > 1 && stamp.sequence == 0);
+        self.is_an_id_used_up |= producer.epoch == i16::MAX;
+        self.counts.raised += u64::from(producer.epoch > 1 && producer.sequence == 0);
 
         let others = || {
             self.in_flight
@@ -36,17 +36,20 @@ impl World<'_> {
                 .map(|other| other.batch.position())
         };
         let is_oldest = others().all(|place| place > batch.position());
-        assert!(is_oldest || !self.too_early.contains(&(partition, stamp)), "an early batch waits for those before it");
+        assert!(
+            is_oldest || !self.too_early.contains(&(partition, producer)),
+            "an early batch waits for those before it"
+        );
         assert!(others().count() < self.config.max_in_flight, "too many requests for a partition");
         let request = self.next_request;
         self.next_request += 1;
         self.in_flight
-            .insert(request, Sending { partition: u32::try_from(partition).unwrap(), timeout, batch, key, topic });
+            .insert(request, ReadyBatch { partition: u32::try_from(partition).unwrap(), timeout, batch, key, topic });
         let responds = |result| Event::Responds(request, result);
         self.later(timeout, responds(BatchResult::Retry(Arc::new(Error::Timeout(timeout)), SideEffects::Possible)));
         let out = millis(self.rng.u64(..40));
         let back = millis(self.rng.u64(..40));
-        let message = Message { request, partition, stamp, values, response_delay: Some(back), is_garbled: false };
+        let message = Message { request, partition, producer, values, response_delay: Some(back), is_garbled: false };
         if self.has_fault() {
             self.disturb(message, out);
         } else {
@@ -98,17 +101,17 @@ impl World<'_> {
         match event {
             Event::ProducerId(answer) => self.accumulator.producer_id_received(self.now, answer, 0.5),
             Event::Responds(request, outcome) => {
-                if let Some(Sending { batch, key, partition, .. }) = self.in_flight.remove(&request) {
+                if let Some(ReadyBatch { batch, key, partition, .. }) = self.in_flight.remove(&request) {
                     let bytes = batch.body.len();
                     if matches!(outcome, BatchResult::Fenced(_)) {
-                        let id = batch.stamp.map(|stamp| stamp.id);
+                        let id = batch.producer.map(|producer| producer.id);
                         assert!(
                             id.is_some_and(|id| self.fenced_ids.contains(&id)),
                             "fenced by the producer's own epoch"
                         );
                     }
                     if matches!(outcome, BatchResult::Gap(..)) {
-                        self.too_early.extend(batch.stamp.map(|stamp| (partition as usize, stamp)));
+                        self.too_early.extend(batch.producer.map(|producer| (partition as usize, producer)));
                     }
                     self.accumulator.finished(self.now, key, batch, outcome, bytes, 0.5);
                 }
@@ -120,7 +123,7 @@ impl World<'_> {
                     }
                     let response = self.partitions[place].receive(self.now, &message, true).unwrap();
                     self.answer(&message, response);
-                    self.release_held(place);
+                    self.release_buffered(place);
                 }
             }
             Event::Arrives(message) => {
@@ -135,13 +138,13 @@ impl World<'_> {
                     Some(response) => {
                         self.counts.ghosts += u64::from(is_ghost && matches!(response, Response::Written(_)));
                         self.answer(&message, response);
-                        self.release_held(place);
+                        self.release_buffered(place);
                     }
                     None => {
-                        if let Some((other, response)) = partition.hold(now, message) {
+                        if let Some((other, response)) = partition.buffer(now, message) {
                             self.answer(&other, response);
                         }
-                        self.later(HOLD_TIME, Event::Releases(place));
+                        self.later(REORDER_TIMEOUT, Event::Releases(place));
                     }
                 }
             }
@@ -149,20 +152,20 @@ impl World<'_> {
     }
 
     /// Answers held requests whose earlier ones have arrived.
-    fn release_held(&mut self, place: usize) {
+    fn release_buffered(&mut self, place: usize) {
         loop {
-            let held = std::mem::take(&mut self.partitions[place].held);
-            let before = held.len();
-            for HeldRequest { until, message } in held {
+            let buffered = std::mem::take(&mut self.partitions[place].buffered);
+            let before = buffered.len();
+            for BufferedRequest { until, message } in buffered {
                 if self.refused.contains(&message.request) {
                     continue;
                 }
                 match self.partitions[place].receive(self.now, &message, false) {
                     Some(response) => self.answer(&message, response),
-                    None => self.partitions[place].held.push(HeldRequest { until, message }),
+                    None => self.partitions[place].buffered.push(BufferedRequest { until, message }),
                 }
             }
-            if self.partitions[place].held.len() == before {
+            if self.partitions[place].buffered.len() == before {
                 return;
             }
         }
@@ -226,7 +229,7 @@ impl World<'_> {
         self.partitions[place].lose_end(self.now, lost);
         (0..self.partitions.len())
             .filter(|other| *other != place)
-            .for_each(|other| self.partitions[other].held.clear());
+            .for_each(|other| self.partitions[other].buffered.clear());
         self.events.retain(|_, event| !matches!(event, Event::Arrives(_)));
         let mut requests: Vec<(u64, u32)> =
             self.in_flight.iter().map(|(request, sending)| (*request, sending.partition)).collect();
@@ -245,7 +248,7 @@ impl World<'_> {
             partition.lost.extend((0..).zip(log).map(|(offset, value)| (value, offset)));
             partition.batches.clear();
             partition.producers.clear();
-            partition.held.clear();
+            partition.buffered.clear();
             partition.ids_from = self.next_id + 1;
         }
     }

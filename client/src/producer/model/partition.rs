@@ -3,14 +3,14 @@
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::time::Duration;
 
-use tidegate_types::ProducerStamp;
+use tidegate_types::ProducerSequence;
 use tidegate_types::producer_id::{sequence_after, sequences_behind};
 
 /// Remembered batches of a producer.
 const REMEMBERED: usize = 5;
 /// Held requests of a producer, and how long they are held.
-const HELD_MAX: usize = 4;
-pub(super) const HOLD_TIME: Duration = Duration::from_secs(1);
+const BUFFERED_MAX: usize = 4;
+pub(super) const REORDER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The most refused records in one response.
 const REFUSED_MAX: usize = 3;
 /// How long an inactive producer is remembered.
@@ -22,7 +22,7 @@ pub(super) struct Message {
     /// The number of the producer's request.
     pub(super) request: u64,
     pub(super) partition: usize,
-    pub(super) stamp: ProducerStamp,
+    pub(super) producer: ProducerSequence,
     pub(super) values: Vec<u64>,
     /// The delay of the response; `None` if it is lost.
     pub(super) response_delay: Option<Duration>,
@@ -59,21 +59,21 @@ pub(super) struct ProducerEntry {
 }
 
 impl ProducerEntry {
-    fn begin(stamp: ProducerStamp) -> Self {
-        Self { epoch: stamp.epoch, begins: stamp.sequence, next: stamp.sequence, ..Self::default() }
+    fn begin(producer: ProducerSequence) -> Self {
+        Self { epoch: producer.epoch, begins: producer.sequence, next: producer.sequence, ..Self::default() }
     }
 }
 
 #[derive(Debug, Clone)]
 pub(super) struct WrittenBatch {
-    stamp: ProducerStamp,
+    producer: ProducerSequence,
     records: usize,
     /// The offset of the first record.
     base: u64,
 }
 
 #[derive(Debug)]
-pub(super) struct HeldRequest {
+pub(super) struct BufferedRequest {
     /// The time at which it is answered.
     pub(super) until: Duration,
     pub(super) message: Message,
@@ -85,7 +85,7 @@ pub(super) struct Partition {
     pub(super) batches: Vec<WrittenBatch>,
     pub(super) producers: HashMap<i64, ProducerEntry>,
     /// In order of arrival.
-    pub(super) held: Vec<HeldRequest>,
+    pub(super) buffered: Vec<BufferedRequest>,
     pub(super) refused: HashSet<u64>,
     pub(super) records_max: usize,
     /// The first id assigned since the data was replaced.
@@ -97,8 +97,8 @@ pub(super) struct Partition {
 impl Partition {
     /// Returns the response; `None` if the request has to be held.
     pub(super) fn receive(&mut self, now: Duration, message: &Message, is_last_chance: bool) -> Option<Response> {
-        let Message { stamp, values, .. } = message;
-        if stamp.id < self.ids_from {
+        let Message { producer, values, .. } = message;
+        if producer.id < self.ids_from {
             return Some(Response::UnknownId);
         }
         if values.len() > self.records_max {
@@ -111,57 +111,58 @@ impl Partition {
         }
         self.forget(now);
         let too_early = |expected| is_last_chance.then_some(Response::Gap(expected));
-        match self.producers.get(&stamp.id) {
-            None if stamp.sequence != 0 && !is_last_chance => return None,
-            Some(known) if stamp.epoch < known.epoch => return Some(Response::Fenced),
-            Some(known) if stamp.epoch > known.epoch && stamp.sequence != 0 => return too_early(0),
-            Some(known) if stamp.epoch == known.epoch && stamp.sequence != known.next => {
+        match self.producers.get(&producer.id) {
+            None if producer.sequence != 0 && !is_last_chance => return None,
+            Some(known) if producer.epoch < known.epoch => return Some(Response::Fenced),
+            Some(known) if producer.epoch > known.epoch && producer.sequence != 0 => return too_early(0),
+            Some(known) if producer.epoch == known.epoch && producer.sequence != known.next => {
                 let is_behind = |behind: u32| behind as usize >= values.len();
                 // Ahead of the expected sequence, a partial duplicate, or before the first accepted sequence.
-                if !sequences_behind(stamp.sequence, known.next).is_some_and(is_behind)
-                    || sequences_behind(known.begins, stamp.sequence).is_none()
+                if !sequences_behind(producer.sequence, known.next).is_some_and(is_behind)
+                    || sequences_behind(known.begins, producer.sequence).is_none()
                 {
                     return too_early(known.next);
                 }
                 let same = known
                     .last
                     .iter()
-                    .find(|batch| batch.stamp.sequence == stamp.sequence && batch.records == values.len());
+                    .find(|batch| batch.producer.sequence == producer.sequence && batch.records == values.len());
                 return Some(Response::Duplicate(same.map(|batch| batch.base)));
             }
             _ => {}
         }
         let base = self.log.len() as u64;
-        self.note(now, *stamp, values.len(), base);
+        self.note(now, *producer, values.len(), base);
         self.log.extend(values);
         Some(Response::Written(base))
     }
 
-    fn note(&mut self, now: Duration, stamp: ProducerStamp, records: usize, base: u64) {
-        let known = self.producers.entry(stamp.id).or_insert_with(|| ProducerEntry::begin(stamp));
-        if known.epoch != stamp.epoch {
-            *known = ProducerEntry::begin(stamp);
+    fn note(&mut self, now: Duration, producer: ProducerSequence, records: usize, base: u64) {
+        let known = self.producers.entry(producer.id).or_insert_with(|| ProducerEntry::begin(producer));
+        if known.epoch != producer.epoch {
+            *known = ProducerEntry::begin(producer);
         }
-        known.next = sequence_after(stamp.sequence, u32::try_from(records).unwrap());
+        known.next = sequence_after(producer.sequence, u32::try_from(records).unwrap());
         known.active = now;
-        known.last.push_back(WrittenBatch { stamp, records, base });
+        known.last.push_back(WrittenBatch { producer, records, base });
         if known.last.len() > REMEMBERED {
             known.last.pop_front();
         }
-        self.batches.push(WrittenBatch { stamp, records, base });
+        self.batches.push(WrittenBatch { producer, records, base });
     }
 
     /// Loses its last batches, and rebuilds the producers from the others. Each producer keeps its first batch: without
     /// it, any batch in flight could start the producer again.
     pub(super) fn lose_end(&mut self, now: Duration, batches: usize) {
-        let firsts = self.producers.keys().filter_map(|id| self.batches.iter().position(|batch| batch.stamp.id == *id));
+        let firsts =
+            self.producers.keys().filter_map(|id| self.batches.iter().position(|batch| batch.producer.id == *id));
         let kept = self.batches.len().saturating_sub(batches).max(firsts.max().map_or(0, |first| first + 1));
         let end = self.batches.get(kept).map_or(self.log.len(), |batch| usize::try_from(batch.base).unwrap());
         self.lost.extend(self.log.drain(end..).zip(end as u64..));
-        self.held.clear();
+        self.buffered.clear();
         self.producers.clear();
-        for WrittenBatch { stamp, records, base } in std::mem::take(&mut self.batches).into_iter().take(kept) {
-            self.note(now, stamp, records, base);
+        for WrittenBatch { producer, records, base } in std::mem::take(&mut self.batches).into_iter().take(kept) {
+            self.note(now, producer, records, base);
         }
     }
 
@@ -171,28 +172,31 @@ impl Partition {
 
     /// Holds a request until the earlier ones arrive. Returns the request that is answered for it: an older copy, or
     /// the one with the highest sequence if the producer has too many.
-    pub(super) fn hold(&mut self, now: Duration, message: Message) -> Option<(Message, Response)> {
-        let stamp = message.stamp;
-        let expected = self.producers.get(&stamp.id).map_or(0, |known| known.next);
-        let copy = self.held.iter().position(|held| held.message.stamp == stamp);
-        self.held.push(HeldRequest { until: now + HOLD_TIME, message });
+    pub(super) fn buffer(&mut self, now: Duration, message: Message) -> Option<(Message, Response)> {
+        let producer = message.producer;
+        let expected = self.producers.get(&producer.id).map_or(0, |known| known.next);
+        let copy = self.buffered.iter().position(|buffered| buffered.message.producer == producer);
+        self.buffered.push(BufferedRequest { until: now + REORDER_TIMEOUT, message });
         if let Some(copy) = copy {
-            return Some((self.held.remove(copy).message, Response::Unknown));
+            return Some((self.buffered.remove(copy).message, Response::Unknown));
         }
-        let own = || (0..).zip(&self.held).filter(|(_, held)| held.message.stamp.id == stamp.id);
-        let (last, _) = own().max_by_key(|(_, held)| (held.message.stamp.epoch, held.message.stamp.sequence))?;
-        (own().count() > HELD_MAX).then(|| (self.held.remove(last).message, Response::Gap(expected)))
+        let own = || (0..).zip(&self.buffered).filter(|(_, buffered)| buffered.message.producer.id == producer.id);
+        let (last, _) =
+            own().max_by_key(|(_, buffered)| (buffered.message.producer.epoch, buffered.message.producer.sequence))?;
+        (own().count() > BUFFERED_MAX).then(|| (self.buffered.remove(last).message, Response::Gap(expected)))
     }
 
     /// Returns a request that was held long enough. For an unknown producer it is the one with the lowest sequence.
     pub(super) fn take_due(&mut self, now: Duration) -> Option<Message> {
         self.forget(now);
-        let due = self.held.iter().position(|held| held.until <= now)?;
-        let ProducerStamp { id, epoch, .. } = self.held[due].message.stamp;
-        let same =
-            (0..).zip(&self.held).filter(|(_, held)| (held.message.stamp.id, held.message.stamp.epoch) == (id, epoch));
-        let first =
-            same.min_by_key(|(_, held)| held.message.stamp.sequence).filter(|_| !self.producers.contains_key(&id));
-        Some(self.held.remove(first.map_or(due, |(at, _)| at)).message)
+        let due = self.buffered.iter().position(|buffered| buffered.until <= now)?;
+        let ProducerSequence { id, epoch, .. } = self.buffered[due].message.producer;
+        let same = (0..)
+            .zip(&self.buffered)
+            .filter(|(_, buffered)| (buffered.message.producer.id, buffered.message.producer.epoch) == (id, epoch));
+        let first = same
+            .min_by_key(|(_, buffered)| buffered.message.producer.sequence)
+            .filter(|_| !self.producers.contains_key(&id));
+        Some(self.buffered.remove(first.map_or(due, |(at, _)| at)).message)
     }
 }

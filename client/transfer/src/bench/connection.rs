@@ -40,7 +40,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 /// A complete response with a 2xx status.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct HttpResponse {
     pub headers: HeaderMap,
     pub body: Bytes,
 }
@@ -130,7 +130,7 @@ impl Connection {
     ///
     /// # Errors
     /// Those of any call. After a broken connection or a timeout, the next request opens a new connection.
-    pub(crate) async fn exchange(&mut self, call: &Call, body: Bytes) -> Result<Answer, Error> {
+    pub(crate) async fn exchange(&mut self, call: &Call, body: Bytes) -> Result<HttpResponse, Error> {
         let timeout = self.node.timeout;
         let outcome = match tokio::time::timeout(timeout, self.send(call, body)).await {
             Ok(outcome) => outcome,
@@ -142,7 +142,7 @@ impl Connection {
         outcome
     }
 
-    async fn send(&mut self, call: &Call, body: Bytes) -> Result<Answer, Error> {
+    async fn send(&mut self, call: &Call, body: Bytes) -> Result<HttpResponse, Error> {
         let broken = |error: hyper::Error| Error::Broken(error.to_string());
         let mut request = Request::new(Full::new(body));
         *request.method_mut() = call.method.clone();
@@ -195,7 +195,7 @@ impl Connection {
             .map_err(|error| Error::Broken(error.to_string()))?
             .to_bytes();
         if head.status.is_success() {
-            return Ok(Answer { headers: head.headers, body });
+            return Ok(HttpResponse { headers: head.headers, body });
         }
         Err(Error::Problem(Box::new(problem(head.status.as_u16(), &body))))
     }
@@ -214,11 +214,11 @@ fn problem(status: u16, body: &[u8]) -> Problem {
     })
 }
 
-impl Answer {
+impl HttpResponse {
     /// Parses a number in a header.
     ///
     /// # Errors
-    /// [`Error::Answer`] if the header is missing.
+    /// [`Error::BadResponse`] if the header is missing.
     pub(crate) fn number(&self, name: &'static str) -> Result<u64, Error> {
         let text = self.headers.get(name).and_then(|value| value.to_str().ok());
         text.and_then(|text| text.parse().ok())
@@ -228,5 +228,5 @@ impl Answer {
 
 /// The error for a response with an unexpected content.
 pub(crate) fn unexpected(reason: &str) -> Error {
-    Error::Answer { call: "a request of the bench".to_owned(), reason: reason.to_owned() }
+    Error::BadResponse { call: "a request of the bench".to_owned(), reason: reason.to_owned() }
 }

@@ -13,11 +13,11 @@ use tokio::task::JoinSet;
 use super::connection::{Connection, Node};
 use super::integrity::Digests;
 use super::page::Pages;
-use super::payload::{hash, stamp_of};
+use super::payload::{hash, send_time_of};
 use super::produce::is_temporary;
 use super::progress::Progress;
 use super::schedule::Schedule;
-use super::tally::Tally;
+use super::tally::RequestStats;
 use super::workers;
 use crate::failure::Failure;
 
@@ -39,12 +39,12 @@ pub enum ConsumeMode {
     Follow,
     /// As `Follow`, up to the offsets in `ends`. Latencies are those of records, from the stamp in their values, which
     /// counts from `epoch`.
-    Stamps { epoch: Instant, ends: watch::Receiver<Option<Vec<u64>>> },
+    Latency { epoch: Instant, ends: watch::Receiver<Option<Vec<u64>>> },
 }
 
 /// The state that the consumers of a run share.
 #[derive(Debug)]
-pub struct Consuming {
+pub struct ConsumeRun {
     pages: Pages,
     /// The first offset of each partition.
     starts: Vec<u64>,
@@ -57,7 +57,7 @@ pub struct Consuming {
 
 #[derive(Debug)]
 struct State {
-    tally: Tally,
+    tally: RequestStats,
     ended_early: Option<Error>,
     unseen: u64,
 }
@@ -65,7 +65,7 @@ struct State {
 /// The result of a run.
 #[derive(Debug)]
 pub struct Consumed {
-    pub tally: Tally,
+    pub tally: RequestStats,
     /// The error that ended the run early.
     pub ended_early: Option<Error>,
     /// Acknowledged records that were not received in time.
@@ -74,7 +74,7 @@ pub struct Consumed {
     pub unsent: Option<u64>,
 }
 
-impl Consuming {
+impl ConsumeRun {
     ///
     /// # Errors
     /// None in practice.
@@ -85,7 +85,7 @@ impl Consuming {
         schedule: Arc<Schedule>,
         progress: Arc<Progress>,
     ) -> Result<Self, Failure> {
-        let tally = Tally::new(schedule.counts_from).map_err(|error| Failure::Local(error.to_string()))?;
+        let tally = RequestStats::new(schedule.counts_from).map_err(|error| Failure::Local(error.to_string()))?;
         Ok(Self {
             pages,
             starts,
@@ -111,7 +111,7 @@ impl Consuming {
             let this = Arc::clone(&this);
             let partition = n % this.starts.len().max(1);
             tasks.spawn(async move {
-                if let ConsumeMode::Stamps { epoch, ends } = &this.way {
+                if let ConsumeMode::Latency { epoch, ends } = &this.way {
                     this.watch(connection, partition, *epoch, ends.clone()).await;
                 } else {
                     this.read(connection, partition).await;
@@ -190,8 +190,8 @@ impl Consuming {
                     let now = Instant::now();
                     let mut state = self.state.lock();
                     let outcome = page.read(|_, value| {
-                        if let Some(stamp) = stamp_of(value) {
-                            state.tally.seen(epoch + Duration::from_nanos(stamp), now, value.len() as u64);
+                        if let Some(send_time) = send_time_of(value) {
+                            state.tally.seen(epoch + Duration::from_nanos(send_time), now, value.len() as u64);
                         }
                     });
                     drop(state);

@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 use tidegate_client::{Error, batch};
 use tidegate_types::StoredBatches;
 
-use super::connection::{Answer, Connection, Node, unexpected};
+use super::connection::{Connection, HttpResponse, Node, unexpected};
 use super::payload::ValueShape;
 
 /// The parameters of fetches.
@@ -58,7 +58,8 @@ impl Pages {
         let wait = if wait_ms == 0 { String::new() } else { format!("&max_wait_ms={wait_ms}") };
         let target =
             format!("/v1/topics/{topic}/partitions/{partition}/{what}?offset={offset}&max_bytes={bytes}{most}{wait}");
-        let answer: Answer = connection.exchange(&self.node.call(Method::GET, &target, None)?, Bytes::new()).await?;
+        let answer: HttpResponse =
+            connection.exchange(&self.node.call(Method::GET, &target, None)?, Bytes::new()).await?;
         let next_offset = answer.number("next-offset")?;
         let end = answer.number("last-stable-offset").or_else(|_| answer.number("high-watermark"))?;
         if next_offset < offset {
@@ -95,7 +96,7 @@ impl Page {
     /// Calls `each` with the offset and value of each record.
     ///
     /// # Errors
-    /// [`Error::Answer`] for an invalid page.
+    /// [`Error::BadResponse`] for an invalid page.
     pub fn read(&self, mut each: impl FnMut(u64, &[u8])) -> Result<(), Error> {
         if self.form == ValueShape::Batches {
             for stored in StoredBatches::new(self.body.clone()) {

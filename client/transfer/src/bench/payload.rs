@@ -16,7 +16,7 @@ const POOL_BYTES: usize = 16 << 20;
 const POOL_BODIES: usize = 64;
 /// The start of a value, before the stamp.
 const HEAD: &str = r#"{"t":""#;
-const STAMP_DIGITS: usize = 16;
+const SEND_TIME_DIGITS: usize = 16;
 /// The smallest value: a JSON object with its stamp.
 pub const VALUE_BYTES_MIN: usize = 31;
 
@@ -46,8 +46,8 @@ pub fn hash(value: &[u8]) -> u64 {
 }
 
 /// Returns the stamp of a value, if there is one.
-pub(crate) fn stamp_of(value: &[u8]) -> Option<u64> {
-    let digits = value.strip_prefix(HEAD.as_bytes())?.get(..STAMP_DIGITS)?;
+pub(crate) fn send_time_of(value: &[u8]) -> Option<u64> {
+    let digits = value.strip_prefix(HEAD.as_bytes())?.get(..SEND_TIME_DIGITS)?;
     u64::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()
 }
 
@@ -87,19 +87,19 @@ impl Shape {
     }
 
     /// Returns one value. `index` selects its filler.
-    fn value(&self, stamp: u64, index: usize) -> String {
+    fn value(&self, send_time: u64, index: usize) -> String {
         let free = self.filler.len() - self.filler_bytes;
         // A prime step, so that neighbouring values differ.
         let start = index.wrapping_mul(7919) % (free + 1);
-        format!("{HEAD}{stamp:016x}\",\"d\":\"{}\"}}", &self.filler[start..start + self.filler_bytes])
+        format!("{HEAD}{send_time:016x}\",\"d\":\"{}\"}}", &self.filler[start..start + self.filler_bytes])
     }
 
-    /// Builds a body. `stamp` returns the stamp of each value by its index in the body.
+    /// Builds a body. `send_time` returns the stamp of each value by its index in the body.
     ///
     /// # Errors
     /// If a batch cannot have these records.
-    pub fn body(&self, first_index: usize, stamp: impl Fn(usize) -> u64) -> Result<Body, Failure> {
-        let values: Vec<String> = (0..self.records).map(|n| self.value(stamp(n), first_index + n)).collect();
+    pub fn body(&self, first_index: usize, send_time: impl Fn(usize) -> u64) -> Result<Body, Failure> {
+        let values: Vec<String> = (0..self.records).map(|n| self.value(send_time(n), first_index + n)).collect();
         let hashes = values.iter().map(|value| hash(value.as_bytes())).collect();
         let bytes = match self.form {
             ValueShape::Json => {
@@ -110,12 +110,12 @@ impl Shape {
                 values.iter().map(|value| format!("{{\"value\":{value}}}\n")).collect::<String>().into()
             }
             ValueShape::Raw => values.concat().into(),
-            ValueShape::Batches => self.pack(values)?,
+            ValueShape::Batches => self.encode_batch(values)?,
         };
         Ok(Body { bytes, hashes })
     }
 
-    fn pack(&self, values: Vec<String>) -> Result<Bytes, Failure> {
+    fn encode_batch(&self, values: Vec<String>) -> Result<Bytes, Failure> {
         let record = |value| {
             let value = RawValue::from_string(value).map_err(|error| Failure::Local(error.to_string()))?;
             Ok(NewRecord::new(Value::Json(value)).timestamp(self.timestamp))
@@ -198,12 +198,12 @@ mod tests {
         for bytes in [VALUE_BYTES_MIN, 100, 1024] {
             let shape = shape(ValueShape::Json, 2, bytes);
             let value = shape.value(0xbeef, 3);
-            assert_eq!((value.len(), stamp_of(value.as_bytes())), (bytes, Some(0xbeef)));
+            assert_eq!((value.len(), send_time_of(value.as_bytes())), (bytes, Some(0xbeef)));
             serde_json::from_str::<serde_json::Value>(&value).unwrap();
         }
         let shape = shape(ValueShape::Json, 2, 100);
         assert_ne!(shape.value(0, 1), shape.value(0, 2));
-        assert_eq!((stamp_of(b"{}"), stamp_of(br#"{"t":"xyz"#)), (None, None));
+        assert_eq!((send_time_of(b"{}"), send_time_of(br#"{"t":"xyz"#)), (None, None));
     }
 
     /// The hashes of a body are those of its values.

@@ -11,12 +11,12 @@ use serde::Deserialize;
 use tidegate_client::{AppendedBatches, Error, batch};
 use tokio::task::JoinSet;
 
-use super::connection::{Answer, Call, Connection, Node, unexpected};
+use super::connection::{Call, Connection, HttpResponse, Node, unexpected};
 use super::integrity::Digests;
 use super::payload::{Body, Shape, ValueShape};
 use super::progress::Progress;
 use super::schedule::Schedule;
-use super::tally::Tally;
+use super::tally::RequestStats;
 use super::workers;
 use crate::failure::Failure;
 
@@ -29,7 +29,7 @@ pub enum Source {
     /// Prepared bodies, which are sent in turn.
     Pool(Vec<Body>),
     /// New bodies. Each value's stamp is its due time in nanoseconds since the given instant.
-    Stamped(Instant),
+    Timestamped(Instant),
 }
 
 /// The target of records.
@@ -42,7 +42,7 @@ pub struct Target<'a> {
 
 /// The state that the producers of a run share.
 #[derive(Debug)]
-pub struct Producing {
+pub struct ProduceRun {
     shape: Shape,
     source: Source,
     acks: AcksName,
@@ -58,7 +58,7 @@ pub struct Producing {
 
 #[derive(Debug)]
 struct State {
-    tally: Tally,
+    tally: RequestStats,
     digests: Digests,
     ended_early: Option<Error>,
 }
@@ -76,7 +76,7 @@ impl State {
 /// The result of a run.
 #[derive(Debug)]
 pub struct Produced {
-    pub tally: Tally,
+    pub tally: RequestStats,
     pub digests: Digests,
     /// The error that ended the run early.
     pub ended_early: Option<Error>,
@@ -84,7 +84,7 @@ pub struct Produced {
     pub unsent: Option<u64>,
 }
 
-impl Producing {
+impl ProduceRun {
     ///
     /// # Errors
     /// If the topic's name cannot be part of a path.
@@ -116,7 +116,7 @@ impl Producing {
             node.call(Method::POST, &target, Some(content_type))
         };
         let calls = (0..partitions).map(call).collect::<Result<_, _>>()?;
-        let tally = Tally::new(schedule.counts_from).map_err(|error| Failure::Local(error.to_string()))?;
+        let tally = RequestStats::new(schedule.counts_from).map_err(|error| Failure::Local(error.to_string()))?;
         let state = Mutex::new(State { tally, digests: Digests::default(), ended_early: None });
         Ok(Self { shape, source, acks, calls, schedule, progress, begun: AtomicU64::new(0), state })
     }
@@ -175,11 +175,13 @@ impl Producing {
         let made;
         let body = match &self.source {
             Source::Pool(pool) => &pool[usize::try_from(n % pool.len() as u64).unwrap_or_default()],
-            Source::Stamped(epoch) => {
-                let stamp = u64::try_from(due.saturating_duration_since(*epoch).as_nanos()).unwrap_or(u64::MAX);
+            Source::Timestamped(epoch) => {
+                let send_time = u64::try_from(due.saturating_duration_since(*epoch).as_nanos()).unwrap_or(u64::MAX);
                 let first_index = usize::try_from(n).unwrap_or_default().wrapping_mul(self.shape.records());
-                made =
-                    self.shape.body(first_index, |_| stamp).map_err(|failure| Error::Input(format!("{failure:?}")))?;
+                made = self
+                    .shape
+                    .body(first_index, |_| send_time)
+                    .map_err(|failure| Error::Input(format!("{failure:?}")))?;
                 &made
             }
         };
@@ -196,7 +198,7 @@ impl Producing {
     }
 
     /// Returns the partition and first offset of the acknowledged records, if the response has them.
-    fn position(&self, answer: &Answer, partition: usize, records: usize) -> Result<Option<(u32, u64)>, Error> {
+    fn position(&self, answer: &HttpResponse, partition: usize, records: usize) -> Result<Option<(u32, u64)>, Error> {
         let not_sent = || unexpected("its offsets are not those of the records that were sent");
         match self.shape.form() {
             _ if self.acks == AcksName::None => Ok(None),
@@ -228,11 +230,11 @@ impl Producing {
 /// The needed fields of a response.
 #[derive(Debug, Deserialize)]
 struct Results {
-    results: Vec<Stands>,
+    results: Vec<RecordOffset>,
 }
 
 #[derive(Debug, Deserialize)]
-struct Stands {
+struct RecordOffset {
     partition: u32,
     offset: u64,
 }
@@ -246,7 +248,7 @@ pub fn is_temporary(error: &Error) -> bool {
         | Error::Certificate { .. }
         | Error::Address { .. }
         | Error::Input(_)
-        | Error::Answer { .. } => false,
+        | Error::BadResponse { .. } => false,
     }
 }
 

@@ -17,7 +17,7 @@ const UNSENT_GROUPS: u64 = 100_000;
 
 /// Counters for one kind of request.
 #[derive(Debug)]
-pub struct Tally {
+pub struct RequestStats {
     /// Only errors count before this time.
     counts_from: Instant,
     /// The time of the last counted response.
@@ -59,7 +59,7 @@ pub struct Counts {
     pub errors: BTreeMap<String, u64>,
 }
 
-impl Tally {
+impl RequestStats {
     /// # Errors
     /// None in practice: the bounds of the histogram are constants.
     pub fn new(counts_from: Instant) -> Result<Self, hdrhistogram::CreationError> {
@@ -161,7 +161,7 @@ mod tests {
     #[test]
     fn warm_up() {
         let start = Instant::now();
-        let mut tally = Tally::new(start + Duration::from_secs(1)).unwrap();
+        let mut tally = RequestStats::new(start + Duration::from_secs(1)).unwrap();
         tally.answer(start, start + Duration::from_secs(9), 1, 10);
         tally.answer(start + Duration::from_secs(1), start + Duration::from_secs(3), 5, 50);
         tally.error(&Error::Timeout(Duration::ZERO));

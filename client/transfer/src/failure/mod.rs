@@ -8,7 +8,7 @@ use tidegate_client::tls::CLIENT_CERTIFICATE_REFUSED;
 
 use crate::syntax::setting::differences;
 use crate::terminal::screen::visible;
-use crate::terminal::table::Look;
+use crate::terminal::table::OutputStyle;
 
 /// Why a command failed. Texts are sentences for people.
 #[derive(Debug)]
@@ -63,7 +63,7 @@ const UNKNOWN_CONFIG: &str = "unknown-config";
 /// Whether the response probably comes from something other than a Tidegate node.
 pub fn is_foreign(error: &Error) -> bool {
     match error {
-        Error::Answer { .. } => true,
+        Error::BadResponse { .. } => true,
         Error::Problem(problem) => problem.code == FOREIGN,
         // The HTTP library's message for a response in another protocol.
         Error::Broken(reason) => reason.contains("invalid HTTP"),
@@ -88,7 +88,7 @@ impl Failure {
             Self::Interrupted => 130,
             Self::Signalled(number) => 128 + number,
             Self::Client(error) | Self::Advised(error, _) => match error {
-                Error::Answer { .. } | Error::Certificate { .. } => 1,
+                Error::BadResponse { .. } | Error::Certificate { .. } => 1,
                 Error::Address { .. } | Error::Input(_) => 2,
                 Error::Broken(_) if is_foreign(error) => 1,
                 Error::Connect { .. } | Error::Timeout(_) | Error::Broken(_) => 5,
@@ -177,7 +177,7 @@ fn details(error: &Error) -> String {
         }
     }
     if let Some(list) = problem.extras.get("differences").and_then(Value::as_array).filter(|list| !list.is_empty()) {
-        let table = differences(Look { wide: false, colour: false, width: None }, list);
+        let table = differences(OutputStyle { wide: false, colour: false, width: None }, list);
         table.lines().for_each(|line| text.push_str(&format!("\n  {line}")));
     }
     if let Some(near) = problem.extras.get("did_you_mean").and_then(Value::as_str) {

@@ -23,7 +23,7 @@ pub struct Sender {
     pub producer: Producer,
     pub topic: String,
     pub partition_count: u32,
-    pub try_for: Duration,
+    pub retry_for: Duration,
     runtime: Option<Runtime>,
 }
 
@@ -36,7 +36,7 @@ impl Sender {
         timeout: Option<Duration>,
     ) -> Result<Self, Failure> {
         let runtime = Builder::new_multi_thread().worker_threads(1).thread_name("producer").enable_all().build()?;
-        let delivery_timeout = options.linger.saturating_add(options.try_for);
+        let delivery_timeout = options.linger.saturating_add(options.retry_for);
         let builder = client
             .producer()
             .resend_in_doubt(options.acks == Acks::All)
@@ -60,7 +60,7 @@ impl Sender {
             producer,
             topic: topic.name.clone(),
             partition_count,
-            try_for: options.try_for,
+            retry_for: options.retry_for,
             runtime: Some(runtime),
         })
     }
@@ -88,5 +88,5 @@ pub struct SendOptions {
     pub batch_bytes: usize,
     pub linger: Duration,
     /// How long an unacknowledged record is retried.
-    pub try_for: Duration,
+    pub retry_for: Duration,
 }

@@ -310,8 +310,8 @@ impl<'s> Transfer<'s> {
         self.progress.read(0, self.deliveries.records());
         match self.outage.check(self.started.elapsed(), &self.sender.producer.metrics()) {
             Some(Notice::Started) => {
-                let try_for = took(self.sender.try_for);
-                self.note(&format!("the node does not respond; unacknowledged records are retried for {try_for}"));
+                let retry_for = took(self.sender.retry_for);
+                self.note(&format!("the node does not respond; unacknowledged records are retried for {retry_for}"));
             }
             Some(Notice::Ended) => self.note("the node responds again"),
             None => {}

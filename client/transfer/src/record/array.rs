@@ -16,7 +16,7 @@ enum Expected {
 
 /// The context of a byte within an element.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum Within {
+enum LexerState {
     #[default]
     Words,
     Text,
@@ -26,31 +26,31 @@ enum Within {
 /// Follows texts and brackets.
 #[derive(Debug, Default)]
 struct Nesting {
-    within: Within,
+    within: LexerState,
     depth: usize,
 }
 
 impl Nesting {
     fn see(&mut self, byte: u8) {
         self.within = match (self.within, byte) {
-            (Within::Escape, _) => Within::Text,
-            (Within::Text, b'\\') => Within::Escape,
-            (Within::Text, b'"') => Within::Words,
-            (Within::Text, _) => Within::Text,
-            (Within::Words, b'"') => Within::Text,
-            (Within::Words, byte) => {
+            (LexerState::Escape, _) => LexerState::Text,
+            (LexerState::Text, b'\\') => LexerState::Escape,
+            (LexerState::Text, b'"') => LexerState::Words,
+            (LexerState::Text, _) => LexerState::Text,
+            (LexerState::Words, b'"') => LexerState::Text,
+            (LexerState::Words, byte) => {
                 self.depth = match byte {
                     b'[' | b'{' => self.depth + 1,
                     b']' | b'}' => self.depth.saturating_sub(1),
                     _ => self.depth,
                 };
-                Within::Words
+                LexerState::Words
             }
         };
     }
 
     fn is_outside(&self) -> bool {
-        self.within == Within::Words && self.depth == 0
+        self.within == LexerState::Words && self.depth == 0
     }
 }
 
@@ -163,7 +163,7 @@ impl<R: BufRead> Elements<R> {
                 let is_end =
                     if is_alone { matches!(byte, b' ' | b'\t' | b'\r' | b'\n') } else { matches!(byte, b',' | b']') };
                 // JSON has no line feed in a text, so the line was cut off there. The next one is not affected.
-                let is_cut = is_alone && *byte == b'\n' && nesting.within != Within::Words;
+                let is_cut = is_alone && *byte == b'\n' && nesting.within != LexerState::Words;
                 if is_cut || is_end && nesting.is_outside() {
                     end = Some((at, *byte));
                     break;

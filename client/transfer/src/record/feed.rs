@@ -11,7 +11,7 @@ use std::rc::Rc;
 
 use tokio::sync::mpsc;
 
-use super::input::{self, Additions, Bound, InputFormat, Numbered};
+use super::input::{self, InputFormat, Numbered, RecordOverrides, SizeLimit};
 use super::split::InputError;
 
 /// The size of a read, and so of a chunk. A larger record is a chunk of its own.
@@ -68,8 +68,8 @@ impl Source {
 pub fn start(
     source: Source,
     form: InputFormat,
-    additions: Additions,
-    bound: Bound,
+    additions: RecordOverrides,
+    bound: SizeLimit,
     from_line: u64,
 ) -> std::io::Result<Chunks> {
     let (sender, chunks) = mpsc::channel(CHUNKS_WAITING);
@@ -83,7 +83,14 @@ pub fn start(
 
 type Sender = mpsc::Sender<Result<Chunk, InputError>>;
 
-fn feed(input: impl Read, form: &InputFormat, additions: &Additions, bound: Bound, from_line: u64, sender: &Sender) {
+fn feed(
+    input: impl Read,
+    form: &InputFormat,
+    additions: &RecordOverrides,
+    bound: SizeLimit,
+    from_line: u64,
+    sender: &Sender,
+) {
     let chunk = Rc::new(RefCell::new(Chunk::default()));
     let ahead = SendBeforeRead { input, has_ended: false, chunk: Rc::clone(&chunk), sender };
     let outcome =
@@ -144,7 +151,7 @@ mod tests {
     fn lines(input: impl Read + Send + 'static) -> Chunks {
         let (sender, chunks) = mpsc::channel(CHUNKS_WAITING);
         std::thread::spawn(move || {
-            feed(input, &InputFormat::Lines, &Additions::default(), Bound::of_batches(1 << 20), 1, &sender)
+            feed(input, &InputFormat::Lines, &RecordOverrides::default(), SizeLimit::of_batches(1 << 20), 1, &sender)
         });
         chunks
     }
@@ -191,7 +198,7 @@ mod tests {
         ] {
             let (sender, mut chunks) = mpsc::channel(CHUNKS_WAITING);
             let input = Typed([typed, vec![b"", b"rm -r *\n", b""]].concat());
-            feed(input, &form, &Additions::default(), Bound::of_batches(100), 1, &sender);
+            feed(input, &form, &RecordOverrides::default(), SizeLimit::of_batches(100), 1, &sender);
             drop(sender);
             let records: Vec<_> =
                 std::iter::from_fn(|| chunks.blocking_recv()).flat_map(|chunk| chunk.unwrap().records).collect();
@@ -230,8 +237,8 @@ mod tests {
             feed(
                 &b"{\"text\":\"a\"}\n{}\n"[..],
                 &InputFormat::Objects,
-                &Additions::default(),
-                Bound::of_batches(100),
+                &RecordOverrides::default(),
+                SizeLimit::of_batches(100),
                 1,
                 &sender,
             )

@@ -46,7 +46,7 @@ pub enum InputFormat {
 
 /// What the flags change in each record.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Additions {
+pub struct RecordOverrides {
     /// The key of records without one.
     pub key: Option<Bytes>,
     /// Headers that are appended.
@@ -60,7 +60,7 @@ pub struct Additions {
     pub schedule: Schedule,
 }
 
-impl Additions {
+impl RecordOverrides {
     fn apply(&self, mut record: NewRecord) -> NewRecord {
         if record.key.is_none() {
             record.key.clone_from(&self.key);
@@ -79,12 +79,12 @@ impl Additions {
 
 /// The largest record in bytes of input. Record objects can be larger, because values are escaped or in base64.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Bound {
+pub struct SizeLimit {
     plain: usize,
     escaped: usize,
 }
 
-impl Bound {
+impl SizeLimit {
     /// The limits for a topic with batches of at most `batch_bytes_max`.
     pub const fn of_batches(batch_bytes_max: usize) -> Self {
         // An escaped character can take six bytes.
@@ -123,8 +123,8 @@ impl InputFormat {
 pub fn read(
     input: impl BufRead,
     form: &InputFormat,
-    additions: &Additions,
-    bound: Bound,
+    additions: &RecordOverrides,
+    bound: SizeLimit,
     from_line: u64,
     take: impl FnMut(Numbered) -> ControlFlow<()>,
 ) -> Result<(), InputError> {
@@ -147,8 +147,8 @@ fn parse_object(line: u64, json: &[u8]) -> Result<NewRecord, InputError> {
 fn read_records(
     input: impl BufRead,
     form: &InputFormat,
-    additions: &Additions,
-    bound: Bound,
+    additions: &RecordOverrides,
+    bound: SizeLimit,
     from_line: u64,
     mut take: impl FnMut(Numbered) -> ControlFlow<()>,
 ) -> Result<(), InputError> {
@@ -219,9 +219,13 @@ fn read_records(
 mod tests {
     use super::*;
 
-    fn records(input: &str, form: &InputFormat, additions: &Additions) -> Result<Vec<(u64, NewRecord)>, InputError> {
+    fn records(
+        input: &str,
+        form: &InputFormat,
+        additions: &RecordOverrides,
+    ) -> Result<Vec<(u64, NewRecord)>, InputError> {
         let mut all = Vec::new();
-        let taken = read(input.as_bytes(), form, additions, Bound::of_batches(100), 1, |numbered| {
+        let taken = read(input.as_bytes(), form, additions, SizeLimit::of_batches(100), 1, |numbered| {
             all.push((numbered.line, numbered.record));
             ControlFlow::Continue(())
         });
@@ -229,7 +233,7 @@ mod tests {
     }
 
     fn plain(input: &str, form: &InputFormat) -> Vec<(u64, NewRecord)> {
-        records(input, form, &Additions::default()).unwrap()
+        records(input, form, &RecordOverrides::default()).unwrap()
     }
 
     /// Each format returns the records with their lines.
@@ -260,7 +264,7 @@ mod tests {
     fn line_ends() {
         let template = |text: &str| InputFormat::Template(Scan::new(&text.parse().unwrap()).unwrap());
         let csv = InputFormat::Csv { mapping: ColumnMapping::default(), delimiter: None, infer: false };
-        let tombstones = Additions { tombstones: true, ..Additions::default() };
+        let tombstones = RecordOverrides { tombstones: true, ..RecordOverrides::default() };
         for (input, form) in [
             ("a\n\nb\n{\"c\":1}\n", InputFormat::Lines),
             ("k1:v\nk2:\nk3:[1]\n", InputFormat::Template(Scan::separated_by(":").unwrap())),
@@ -289,13 +293,13 @@ mod tests {
     /// The flags add to records, and do not replace their own fields.
     #[test]
     fn additions() {
-        let additions = Additions {
+        let additions = RecordOverrides {
             key: Some("k".into()),
             headers: vec![Header { name: "h".to_owned(), value: None }],
             partition: Some(2),
             repartition: false,
             tombstones: true,
-            ..Additions::default()
+            ..RecordOverrides::default()
         };
         let input =
             "{\"key\":\"own\",\"text\":\"\",\"headers\":[{\"name\":\"h\"}],\"partition\":1}\n{\"text\":\"b\"}\n";
@@ -306,7 +310,8 @@ mod tests {
             .collect();
         assert_eq!(keys, [("own".into(), 2, Some(2), true), ("k".into(), 1, Some(2), false)]);
         let found =
-            records(input, &InputFormat::Objects, &Additions { repartition: true, ..Additions::default() }).unwrap();
+            records(input, &InputFormat::Objects, &RecordOverrides { repartition: true, ..RecordOverrides::default() })
+                .unwrap();
         assert_eq!(found[0].1.partition, None);
     }
 
@@ -355,8 +360,8 @@ mod tests {
                 let taken = read(
                     input.as_bytes(),
                     &form,
-                    &Additions::default(),
-                    Bound::of_batches(100),
+                    &RecordOverrides::default(),
+                    SizeLimit::of_batches(100),
                     from_line,
                     |numbered| {
                         found.push((numbered.line, numbered.record));
@@ -370,18 +375,24 @@ mod tests {
         }
         let bad = b"{\"text\":1}\n{\"text\":\"b\"}\n";
         let mut count = 0;
-        read(&bad[..], &InputFormat::Objects, &Additions::default(), Bound::of_batches(100), 2, |_| {
+        read(&bad[..], &InputFormat::Objects, &RecordOverrides::default(), SizeLimit::of_batches(100), 2, |_| {
             count += 1;
             ControlFlow::Continue(())
         })
         .unwrap();
         let csv = InputFormat::Csv { mapping: ColumnMapping::default(), delimiter: None, infer: false };
         for from_line in [2, 3] {
-            let taken =
-                read(&b"a,b\n1\n2,2\n"[..], &csv, &Additions::default(), Bound::of_batches(100), from_line, |_| {
+            let taken = read(
+                &b"a,b\n1\n2,2\n"[..],
+                &csv,
+                &RecordOverrides::default(),
+                SizeLimit::of_batches(100),
+                from_line,
+                |_| {
                     count += 1;
                     ControlFlow::Continue(())
-                });
+                },
+            );
             assert_eq!(taken.is_ok(), from_line == 3);
         }
         assert_eq!(count, 2);
@@ -394,8 +405,8 @@ mod tests {
         let error = read(
             &b"{\"text\":\"a\"}\n{\"text\":1}\n"[..],
             &InputFormat::Objects,
-            &Additions::default(),
-            Bound::of_batches(100),
+            &RecordOverrides::default(),
+            SizeLimit::of_batches(100),
             1,
             |_| {
                 seen += 1;
@@ -404,10 +415,10 @@ mod tests {
         );
         assert_eq!((error.unwrap_err().line, seen), (2, 1));
         let long = format!("a\n{}\n", "x".repeat(101));
-        assert_eq!(records(&long, &InputFormat::Lines, &Additions::default()).unwrap_err().line, 2);
+        assert_eq!(records(&long, &InputFormat::Lines, &RecordOverrides::default()).unwrap_err().line, 2);
         let mut taken = 0;
         let endless = std::io::BufReader::new(std::io::repeat(b'\n'));
-        read(endless, &InputFormat::Lines, &Additions::default(), Bound::of_batches(100), 1, |_| {
+        read(endless, &InputFormat::Lines, &RecordOverrides::default(), SizeLimit::of_batches(100), 1, |_| {
             taken += 1;
             if taken < 10 { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })

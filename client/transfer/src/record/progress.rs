@@ -26,8 +26,10 @@ impl Progress {
             Some(length) => (Some(length), "{wide_bar} {percent:>3} %  {binary_bytes_per_sec}  {msg}"),
             None => (None, "{spinner} {binary_bytes}  {binary_bytes_per_sec}  {msg}"),
         };
-        let bar =
-            ProgressBar::with_draw_target(length, ProgressDrawTarget::term_like_with_hz(Box::new(Narrow), REDRAWS));
+        let bar = ProgressBar::with_draw_target(
+            length,
+            ProgressDrawTarget::term_like_with_hz(Box::new(NarrowTerminal), REDRAWS),
+        );
         if let Ok(style) = ProgressStyle::with_template(template) {
             bar.set_style(style);
         }
@@ -62,9 +64,9 @@ impl Progress {
 /// Standard error with a smaller width. The terminal writes `^C` behind the bar; without free columns it would wrap to
 /// the next line, and the bar would not be removed completely.
 #[derive(Debug)]
-struct Narrow;
+struct NarrowTerminal;
 
-impl Narrow {
+impl NarrowTerminal {
     fn put(text: &str) -> io::Result<()> {
         io::stderr().write_all(text.as_bytes())
     }
@@ -75,7 +77,7 @@ impl Narrow {
     }
 }
 
-impl TermLike for Narrow {
+impl TermLike for NarrowTerminal {
     fn width(&self) -> u16 {
         let size = rustix::termios::tcgetwinsize(io::stderr());
         size.ok().map(|size| size.ws_col).filter(|columns| *columns > 0).unwrap_or(80).saturating_sub(MARGIN).max(1)

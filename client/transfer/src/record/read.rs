@@ -16,7 +16,7 @@ use tidegate_types::Encoding;
 use tidegate_types::topic_config::VALUE_ENCODING;
 
 use super::position::PositionArgument;
-use super::span::{Known, Range, Span};
+use super::span::{InitialOffsets, Range, Span};
 use crate::failure::Failure;
 
 /// Bytes that are fetched ahead.
@@ -151,7 +151,7 @@ impl Reader {
                 batch = consumer.next() => {
                     let Some(batch) = batch.map_err(|stopped| stopped.error)? else { return Ok(None) };
                     let end_time = self.end_times.get(&batch.partition).copied();
-                    let (page, is_end) = unpack(&batch, self.encoding, end_time, self.key.as_deref());
+                    let (page, is_end) = to_page(&batch, self.encoding, end_time, self.key.as_deref());
                     if is_end {
                         consumer.finish(&self.topic, page.partition)?;
                     }
@@ -177,7 +177,7 @@ impl Reader {
                 page.records.retain(|record| self.key.is_none() || record.key == self.key);
                 Event::Page(page)
             })),
-            Err(error) if self.follows && error.may_pass() => {
+            Err(error) if self.follows && error.is_transient() => {
                 tokio::time::sleep(CHECK_INTERVAL.max(error.retry_after())).await;
                 Ok(Some(Event::Retry(error.to_string())))
             }
@@ -234,7 +234,7 @@ impl Matching {
 }
 
 /// Returns the matching records of a batch, and whether `end_time` was reached.
-fn unpack(batch: &ConsumedBatch, encoding: Encoding, end_time: Option<i64>, key: Option<&[u8]>) -> (Page, bool) {
+fn to_page(batch: &ConsumedBatch, encoding: Encoding, end_time: Option<i64>, key: Option<&[u8]>) -> (Page, bool) {
     let mut page = Page { partition: batch.partition, records: Vec::new(), scanned: 0 };
     for mut record in batch.iter() {
         if end_time.is_some_and(|time| record.timestamp.millis() >= time) {
@@ -268,7 +268,7 @@ pub fn require_partitions(topic: &TopicDescription, partitions: &[u32]) -> Resul
 /// # Errors
 /// [`Failure::NotFound`] for a missing partition, [`Failure::TooLate`] for one without a leader, or if `range` needs an
 /// end that the leader does not know.
-pub fn known(topic: &TopicDescription, partitions: &[u32], range: &Range) -> Result<Vec<Known>, Failure> {
+pub fn known(topic: &TopicDescription, partitions: &[u32], range: &Range) -> Result<Vec<InitialOffsets>, Failure> {
     require_partitions(topic, partitions)?;
 
     let mut known = Vec::new();
@@ -283,7 +283,7 @@ pub fn known(topic: &TopicDescription, partitions: &[u32], range: &Range) -> Res
                  `tidegate consume --from start --follow`"
             ))
         })?;
-        known.push(Known { partition, earliest, latest });
+        known.push(InitialOffsets { partition, earliest, latest });
     }
     Ok(known)
 }
@@ -296,12 +296,12 @@ pub fn known(topic: &TopicDescription, partitions: &[u32], range: &Range) -> Res
 pub async fn spans(
     client: &Client,
     topic: &str,
-    known: &[Known],
+    known: &[InitialOffsets],
     range: &Range,
     now: i64,
 ) -> Result<Vec<Span>, Failure> {
     range.check(now).map_err(Failure::Usage)?;
-    let one = |mut known: Known| async move {
+    let one = |mut known: InitialOffsets| async move {
         let mut found = HashMap::new();
         for time in range.times(now) {
             let offsets = client.offsets(topic, known.partition, Some(OffsetQuery::Timestamp(time))).await?;

@@ -64,7 +64,7 @@ impl<R: BufRead> Read for RowInput<R> {
 #[derive(Debug)]
 struct Quotes {
     delimiter: u8,
-    within: Within,
+    within: LexerState,
     /// The line of the next byte.
     line: u64,
     /// The line of the last opening quote.
@@ -75,7 +75,7 @@ struct Quotes {
 
 /// The context of a byte within a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Within {
+enum LexerState {
     /// At the start of a field.
     Begin,
     Plain,
@@ -86,22 +86,22 @@ enum Within {
 
 impl Quotes {
     const fn new(delimiter: u8) -> Self {
-        Self { delimiter, within: Within::Begin, line: 1, opened: 1, is_cut: false }
+        Self { delimiter, within: LexerState::Begin, line: 1, opened: 1, is_cut: false }
     }
 
     fn see(&mut self, mut bytes: &[u8]) {
         while let Some((byte, rest)) = bytes.split_first() {
             let ends_field = *byte == self.delimiter || matches!(byte, b'\r' | b'\n');
             self.within = match (self.within, *byte) {
-                (Within::Quoted, b'"') => Within::Quote,
-                (Within::Quoted, _) => Within::Quoted,
-                (Within::Quote, b'"') => Within::Quoted,
-                (Within::Begin, b'"') => {
+                (LexerState::Quoted, b'"') => LexerState::Quote,
+                (LexerState::Quoted, _) => LexerState::Quoted,
+                (LexerState::Quote, b'"') => LexerState::Quoted,
+                (LexerState::Begin, b'"') => {
                     self.opened = self.line;
-                    Within::Quoted
+                    LexerState::Quoted
                 }
-                (Within::Begin | Within::Plain | Within::Quote, _) if ends_field => Within::Begin,
-                (Within::Begin | Within::Plain | Within::Quote, _) => Within::Plain,
+                (LexerState::Begin | LexerState::Plain | LexerState::Quote, _) if ends_field => LexerState::Begin,
+                (LexerState::Begin | LexerState::Plain | LexerState::Quote, _) => LexerState::Plain,
             };
             self.line += u64::from(*byte == b'\n');
             bytes = rest;
@@ -110,6 +110,6 @@ impl Quotes {
 
     /// The input has ended.
     fn end(&mut self) {
-        self.is_cut = self.within == Within::Quoted;
+        self.is_cut = self.within == LexerState::Quoted;
     }
 }

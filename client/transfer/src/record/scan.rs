@@ -10,7 +10,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use tidegate_client::{Header, NewRecord, Value};
 
-use super::split::{Ended, InputError, Splitter, without_carriage_return};
+use super::split::{InputError, Splitter, Terminator, without_carriage_return};
 use super::template::{Field, Piece, Shape, Template};
 use super::{object, plain_value};
 use crate::syntax::time::parse_time;
@@ -97,8 +97,8 @@ impl Scan {
         if !self.before.is_empty() {
             let ended = input.piece(&self.before, None, piece)?;
             return match (ended, piece.is_empty()) {
-                (Ended::Delimiter, true) => self.fields(input, piece, line, true),
-                (Ended::InputEnd, true) => Ok(None),
+                (Terminator::Delimiter, true) => self.fields(input, piece, line, true),
+                (Terminator::InputEnd, true) => Ok(None),
                 _ => Err(refuse(format!("'{}' is expected here", visible(&self.before)))),
             };
         }
@@ -119,10 +119,10 @@ impl Scan {
             let is_last = index + 1 == self.parts.len();
             let ended = input.piece(&part.after, (!is_last).then_some(terminator), piece)?;
             match ended {
-                Ended::InputEnd if index == 0 && piece.is_empty() && !has_begun => return Ok(None),
+                Terminator::InputEnd if index == 0 && piece.is_empty() && !has_begun => return Ok(None),
                 // The last line of a file often has no line feed.
-                Ended::Delimiter | Ended::InputEnd if is_last || ended == Ended::Delimiter => {}
-                Ended::Delimiter | Ended::Other | Ended::InputEnd => {
+                Terminator::Delimiter | Terminator::InputEnd if is_last || ended == Terminator::Delimiter => {}
+                Terminator::Delimiter | Terminator::Other | Terminator::InputEnd => {
                     return Err(refuse(format!(
                         "'{}' is missing after the {}",
                         visible(&part.after),
@@ -130,7 +130,7 @@ impl Scan {
                     )));
                 }
             }
-            if ended == Ended::Delimiter && part.after.starts_with(b"\n") {
+            if ended == Terminator::Delimiter && part.after.starts_with(b"\n") {
                 without_carriage_return(piece);
             }
             set(&mut record, part, piece).map_err(|reason| refuse(format!("the {}: {reason}", name(part.field))))?;

@@ -22,10 +22,10 @@ pub fn record_format(output: &Output, template: Option<&Template>) -> Result<Rec
     if let Some(template) = template {
         return Ok(RecordFormat::Template(template.clone()));
     }
-    let look = output.look();
+    let style = output.style();
     match output.format() {
         Format::Table if output.is_chosen() || std::io::stdout().is_terminal() => {
-            Ok(RecordFormat::Rows { width: look.width.map(usize::from) })
+            Ok(RecordFormat::Rows { width: style.width.map(usize::from) })
         }
         Format::Table => r"%v\n".parse().map(RecordFormat::Template).map_err(Failure::Local),
         Format::Wide => Ok(RecordFormat::Rows { width: None }),
@@ -38,12 +38,12 @@ pub fn record_format(output: &Output, template: Option<&Template>) -> Result<Rec
 
 /// Writes records to standard output.
 #[derive(Debug)]
-pub struct Show<'t> {
+pub struct RecordOutput<'t> {
     printer: Printer<'t>,
     out: BufWriter<StdoutLock<'static>>,
 }
 
-impl<'t> Show<'t> {
+impl<'t> RecordOutput<'t> {
     pub fn new(form: RecordFormat, topic: &'t str) -> Self {
         let stdout = std::io::stdout();
         let printer = Printer::new(form, topic, stdout.is_terminal());
@@ -69,7 +69,7 @@ impl<'t> Show<'t> {
     /// Writes a JSON object, given as one line, to the buffer.
     ///
     /// # Errors
-    /// As [`Show::record`].
+    /// As [`RecordOutput::record`].
     pub fn object(&mut self, line: &str) -> Result<(), Failure> {
         Ok(self.printer.object(&mut self.out, line)?)
     }
@@ -77,7 +77,7 @@ impl<'t> Show<'t> {
     /// Writes a text to the buffer.
     ///
     /// # Errors
-    /// As [`Show::record`].
+    /// As [`RecordOutput::record`].
     pub fn text(&mut self, text: &str) -> Result<(), Failure> {
         Ok(self.out.write_all(text.as_bytes())?)
     }
@@ -90,7 +90,7 @@ impl<'t> Show<'t> {
     /// Flushes the buffer.
     ///
     /// # Errors
-    /// As [`Show::record`].
+    /// As [`RecordOutput::record`].
     pub fn flush(&mut self) -> Result<(), Failure> {
         Ok(self.out.flush()?)
     }
@@ -98,7 +98,7 @@ impl<'t> Show<'t> {
     /// Writes the end of the format and flushes the buffer.
     ///
     /// # Errors
-    /// As [`Show::record`].
+    /// As [`RecordOutput::record`].
     pub fn end(&mut self) -> Result<(), Failure> {
         self.printer.end(&mut self.out)?;
         self.flush()

@@ -4,7 +4,7 @@ use super::position::PositionArgument;
 
 /// The offsets of a partition when reading starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Known {
+pub struct InitialOffsets {
     /// The partition.
     pub partition: u32,
     /// The first stored offset.
@@ -51,12 +51,12 @@ impl Range {
     /// A message if the range begins before the first stored record.
     pub fn span(
         &self,
-        known: Known,
+        known: InitialOffsets,
         now: i64,
         offset_at: impl Fn(i64) -> Option<u64>,
         tail_start: impl Fn(u64) -> u64,
     ) -> Result<Span, String> {
-        let Known { partition, earliest, latest } = known;
+        let InitialOffsets { partition, earliest, latest } = known;
         let place = |point: PositionArgument| match point {
             PositionArgument::Start => earliest,
             PositionArgument::End => latest,
@@ -125,7 +125,7 @@ impl Range {
 mod tests {
     use super::*;
 
-    const KNOWN: Known = Known { partition: 3, earliest: 10, latest: 100 };
+    const KNOWN: InitialOffsets = InitialOffsets { partition: 3, earliest: 10, latest: 100 };
 
     fn tail_start(records: u64) -> u64 {
         KNOWN.latest.saturating_sub(records)

@@ -20,7 +20,7 @@ impl InputError {
 
 /// What ended a piece.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Ended {
+pub(crate) enum Terminator {
     /// The delimiter.
     Delimiter,
     /// The other delimiter.
@@ -55,17 +55,17 @@ impl<R: BufRead> Splitter<R> {
         delimiter: &[u8],
         other: Option<&[u8]>,
         piece: &mut Vec<u8>,
-    ) -> Result<Ended, InputError> {
+    ) -> Result<Terminator, InputError> {
         let line = self.line();
         piece.clear();
         let (Some(last), other_last) = (delimiter.last().copied(), other.and_then(<[u8]>::last).copied()) else {
-            return self.rest(piece).map(|()| Ended::InputEnd);
+            return self.rest(piece).map(|()| Terminator::InputEnd);
         };
         loop {
             let buffer = fill(&mut self.input, line)?;
             if buffer.is_empty() {
                 self.count(line, piece);
-                return Ok(Ended::InputEnd);
+                return Ok(Terminator::InputEnd);
             }
             let found = memchr::memchr2(last, other_last.unwrap_or(last), buffer);
             let taken = found.map_or(buffer.len(), |at| at + 1);
@@ -76,8 +76,8 @@ impl<R: BufRead> Splitter<R> {
             self.input.consume(taken.min(room));
             let ended = match other {
                 _ if found.is_none() || !is_whole => None,
-                _ if piece.ends_with(delimiter) => Some((Ended::Delimiter, delimiter.len())),
-                Some(other) if piece.ends_with(other) => Some((Ended::Other, other.len())),
+                _ if piece.ends_with(delimiter) => Some((Terminator::Delimiter, delimiter.len())),
+                Some(other) if piece.ends_with(other) => Some((Terminator::Other, other.len())),
                 _ => None,
             };
             if let Some((ended, length)) = ended {
@@ -159,10 +159,10 @@ pub(crate) fn each_line(
         let line = splitter.line();
         let ended = splitter.piece(b"\n", None, &mut piece)?;
         // The last line may have no line feed, but an empty text after the last line feed is no line.
-        if ended == Ended::InputEnd && piece.is_empty() {
+        if ended == Terminator::InputEnd && piece.is_empty() {
             return Ok(());
         }
-        if ended == Ended::Delimiter {
+        if ended == Terminator::Delimiter {
             without_carriage_return(&mut piece);
         }
         if line >= from_line && each(line, &piece)?.is_break() {
@@ -203,14 +203,14 @@ mod tests {
         buffer: usize,
         delimiter: &[u8],
         bytes_max: usize,
-    ) -> Result<Vec<(u64, Vec<u8>, Ended)>, InputError> {
+    ) -> Result<Vec<(u64, Vec<u8>, Terminator)>, InputError> {
         let mut splitter = Splitter::new(BufReader::with_capacity(buffer, input), bytes_max);
         let mut pieces = Vec::new();
         let mut piece = Vec::new();
         loop {
             let line = splitter.line();
             let ended = splitter.piece(delimiter, None, &mut piece)?;
-            if ended == Ended::InputEnd && piece.is_empty() {
+            if ended == Terminator::InputEnd && piece.is_empty() {
                 return Ok(pieces);
             }
             pieces.push((line, piece.clone(), ended));
@@ -248,15 +248,15 @@ mod tests {
         let mut piece = Vec::new();
         assert_eq!(
             (splitter.piece(b"::", Some(b"\n"), &mut piece).unwrap(), piece.as_slice()),
-            (Ended::Other, &b"a"[..])
+            (Terminator::Other, &b"a"[..])
         );
         assert_eq!(
             (splitter.line(), splitter.piece(b"::", Some(b"\n"), &mut piece).unwrap(), piece.as_slice()),
-            (2, Ended::Delimiter, &b"b"[..])
+            (2, Terminator::Delimiter, &b"b"[..])
         );
         assert_eq!(
             (splitter.line(), splitter.piece(b"::", None, &mut piece).unwrap(), piece.as_slice()),
-            (2, Ended::InputEnd, &b"c\nd"[..])
+            (2, Terminator::InputEnd, &b"c\nd"[..])
         );
         assert_eq!(splitter.line(), 3);
     }
@@ -286,7 +286,7 @@ mod tests {
                 prop_assert_eq!(usize::try_from(*line).unwrap(), memchr::memchr_iter(b'\n', &whole).count() + 1);
                 prop_assert!(memchr::memmem::find(piece, delimiter.as_bytes()).is_none());
                 whole.extend_from_slice(piece);
-                if *ended == Ended::Delimiter {
+                if *ended == Terminator::Delimiter {
                     whole.extend_from_slice(delimiter.as_bytes());
                 }
             }

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use tidegate_types::amount;
 
-use crate::terminal::table::{Field, Look, styled_table};
+use crate::terminal::table::{Field, OutputStyle, styled_table};
 
 /// The name of a setting, given as a JSON pointer.
 pub fn name(pointer: &str) -> &str {
@@ -23,13 +23,13 @@ pub fn value(name: &str, given: Option<&Value>, source: Option<&str>) -> String 
 }
 
 /// A table of the differences that a server lists in the error `topic-differs`.
-pub fn differences(look: Look, differences: &[Value]) -> String {
+pub fn differences(style: OutputStyle, differences: &[Value]) -> String {
     let row = |difference: &Value| {
         let pointer = difference["pointer"].as_str().unwrap_or_default();
         let field = |which: &str| value(name(pointer), difference.get(which).map(number_of).as_ref(), None).into();
         vec![Field::from(name(pointer)), field("actual"), field("wanted")]
     };
-    styled_table(look, &["KEY", "IS", "WANTED"], differences.iter().map(row))
+    styled_table(style, &["KEY", "IS", "WANTED"], differences.iter().map(row))
 }
 
 /// The server writes numbers as strings there.

@@ -13,7 +13,7 @@ use std::io::{IsTerminal, Write};
 
 use serde::Serialize;
 
-pub use super::table::{CellColor, Field, Look, paint, styled_table, table};
+pub use super::table::{CellColor, Field, OutputStyle, paint, styled_table, table};
 use crate::failure::Failure;
 
 /// How results are written.
@@ -79,7 +79,7 @@ impl Output {
     }
 
     /// What a text for people may use on standard output.
-    pub fn look(&self) -> Look {
+    pub fn style(&self) -> OutputStyle {
         let stdout = std::io::stdout();
         let is_terminal = stdout.is_terminal();
         let width = if is_terminal {
@@ -87,7 +87,7 @@ impl Output {
         } else {
             None
         };
-        Look { wide: self.format == Format::Wide, colour: self.colour && is_terminal, width }
+        OutputStyle { wide: self.format == Format::Wide, colour: self.colour && is_terminal, width }
     }
 
     /// Whether [`Output::redraw`] can be used: text for people on a terminal.
@@ -99,9 +99,9 @@ impl Output {
     ///
     /// # Errors
     /// [`Failure::OutputClosed`], or [`Failure::Local`] if writing fails otherwise.
-    pub fn result(&self, value: &impl Serialize, text: impl FnOnce(Look) -> String) -> Result<(), Failure> {
+    pub fn result(&self, value: &impl Serialize, text: impl FnOnce(OutputStyle) -> String) -> Result<(), Failure> {
         match self.format {
-            Format::Table | Format::Wide | Format::Name => self.text(&text(self.look())),
+            Format::Table | Format::Wide | Format::Name => self.text(&text(self.style())),
             Format::Json | Format::Yaml | Format::Ndjson => self.value(value),
         }
     }
@@ -110,7 +110,12 @@ impl Output {
     ///
     /// # Errors
     /// As [`Output::result`].
-    pub fn named(&self, name: &str, value: &impl Serialize, text: impl FnOnce(Look) -> String) -> Result<(), Failure> {
+    pub fn named(
+        &self,
+        name: &str,
+        value: &impl Serialize,
+        text: impl FnOnce(OutputStyle) -> String,
+    ) -> Result<(), Failure> {
         if self.format == Format::Name { self.text(name) } else { self.result(value, text) }
     }
 
@@ -122,7 +127,7 @@ impl Output {
         &self,
         items: &[T],
         name: impl Fn(&T) -> String,
-        text: impl FnOnce(Look) -> String,
+        text: impl FnOnce(OutputStyle) -> String,
     ) -> Result<(), Failure> {
         match self.format {
             Format::Name => self.lines(items.iter().map(name)),
@@ -132,7 +137,7 @@ impl Output {
                     .map(|item| serde_json::to_string(item).map_err(|error| Failure::Local(error.to_string())));
                 self.lines(lines.collect::<Result<Vec<_>, _>>()?)
             }
-            Format::Table | Format::Wide => self.text(&text(self.look())),
+            Format::Table | Format::Wide => self.text(&text(self.style())),
             Format::Json | Format::Yaml => self.value(&items),
         }
     }
@@ -193,7 +198,7 @@ impl Output {
     pub fn redraw(&self, rows: usize, text: &str) -> Result<usize, Failure> {
         let back = if rows == 0 { String::new() } else { format!("\x1b[{rows}A\r\x1b[J") };
         self.text(&format!("{back}{text}"))?;
-        Ok(rows_of(text.trim_end(), self.look().width))
+        Ok(rows_of(text.trim_end(), self.style().width))
     }
 
     /// Writes a message to standard error, unless `--quiet` is set.

@@ -8,7 +8,7 @@ use super::screen::visible;
 
 /// What a text for people may use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Look {
+pub struct OutputStyle {
     /// Additional columns.
     pub wide: bool,
     /// Colours.
@@ -92,12 +92,12 @@ pub fn paint(is_enabled: bool, colour: CellColor, text: &str) -> String {
 
 /// A table without colours, as wide as its content.
 pub fn table(head: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
-    let look = Look { wide: false, colour: false, width: None };
-    styled_table(look, head, rows.into_iter().map(|row| row.into_iter().map(Field::from).collect()))
+    let style = OutputStyle { wide: false, colour: false, width: None };
+    styled_table(style, head, rows.into_iter().map(|row| row.into_iter().map(Field::from).collect()))
 }
 
 /// A table with colours. If the terminal is too narrow, the last column is wrapped.
-pub fn styled_table(look: Look, head: &[&str], rows: impl IntoIterator<Item = Vec<Field>>) -> String {
+pub fn styled_table(style: OutputStyle, head: &[&str], rows: impl IntoIterator<Item = Vec<Field>>) -> String {
     /// If the last column had to be narrower, the terminal wraps the lines instead.
     const LAST_COLUMN_MIN: u16 = 20;
     let mut table = Table::new();
@@ -118,7 +118,7 @@ pub fn styled_table(look: Look, head: &[&str], rows: impl IntoIterator<Item = Ve
         }
     }
     let others: u16 = table.column_max_content_widths().iter().take(last).map(|width| width.saturating_add(3)).sum();
-    match look.width {
+    match style.width {
         Some(width) if width >= others.saturating_add(LAST_COLUMN_MIN) => {
             table.set_content_arrangement(ContentArrangement::Dynamic).set_width(width);
             let widths = table.column_max_content_widths();
@@ -130,7 +130,7 @@ pub fn styled_table(look: Look, head: &[&str], rows: impl IntoIterator<Item = Ve
             table.set_content_arrangement(ContentArrangement::Disabled);
         }
     }
-    if look.colour {
+    if style.colour {
         table.enforce_styling();
         table.style_text_only();
     } else {
@@ -156,9 +156,9 @@ mod tests {
     /// Numbers are aligned to the right. Control characters are escaped.
     #[test]
     fn numbers_are_aligned() {
-        let look = Look { wide: false, colour: false, width: None };
+        let style = OutputStyle { wide: false, colour: false, width: None };
         let rows = [vec![Field::from("a\x1b]0;owned\x07"), Field::count(1_234)], vec!["b".into(), Field::number(7)]];
-        let text = styled_table(look, &["NAME", "N"], rows);
+        let text = styled_table(style, &["NAME", "N"], rows);
         let lines: Vec<&str> = text.lines().collect();
         assert!(!text.contains(['\x1b', '\x07']), "{text:?}");
         assert!(lines[1].ends_with("   1,234") && lines[2].ends_with("       7"), "{text}");
@@ -168,9 +168,9 @@ mod tests {
     /// On a narrow terminal only the last column is wrapped.
     #[test]
     fn last_column_is_wrapped() {
-        let look = Look { wide: false, colour: false, width: Some(40) };
+        let style = OutputStyle { wide: false, colour: false, width: Some(40) };
         let row = ["segment.bytes", "Size at which a new segment is begun."].map(Field::from).to_vec();
-        let text = styled_table(look, &["KEY", "MEANING"], [row]);
+        let text = styled_table(style, &["KEY", "MEANING"], [row]);
         assert_eq!(
             text,
             "KEY             MEANING\nsegment.bytes   Size at which a new\n                segment is begun."
@@ -182,8 +182,8 @@ mod tests {
     fn colours() {
         let row = vec![Field::new(CellColor::Good, "ok"), Field::from("x")];
         for colour in [false, true] {
-            let look = Look { wide: false, colour, width: None };
-            let text = styled_table(look, &["A", "B"], [row.clone()]);
+            let style = OutputStyle { wide: false, colour, width: None };
+            let text = styled_table(style, &["A", "B"], [row.clone()]);
             assert_eq!(text.contains('\x1b'), colour, "{text:?}");
             assert_eq!(paint(colour, CellColor::Bad, "x").contains('\x1b'), colour);
         }

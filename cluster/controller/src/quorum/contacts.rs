@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 /// The last message of a leader, or the last vote that this node has granted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Heard {
+pub(super) struct LeaderContact {
     /// It is committed if a leader has sent it.
     pub(super) vote: Vote<u64>,
     pub(super) at: Instant,
@@ -28,7 +28,7 @@ pub(super) struct Writes {
 
 #[derive(Debug)]
 pub(super) struct Contacts {
-    heard: Mutex<Heard>,
+    heard: Mutex<LeaderContact>,
     /// For each member, when this leader has sent the last call that the member has accepted.
     accepted: Mutex<BTreeMap<u64, Instant>>,
     writes: Mutex<Writes>,
@@ -42,7 +42,7 @@ pub(super) struct Contacts {
 impl Default for Contacts {
     fn default() -> Self {
         Self {
-            heard: Mutex::new(Heard { vote: Vote::default(), at: Instant::now() }),
+            heard: Mutex::new(LeaderContact { vote: Vote::default(), at: Instant::now() }),
             accepted: Mutex::default(),
             writes: Mutex::default(),
             is_muted: AtomicBool::new(false),
@@ -52,7 +52,7 @@ impl Default for Contacts {
 }
 
 impl Contacts {
-    pub(super) fn heard(&self) -> Heard {
+    pub(super) fn heard(&self) -> LeaderContact {
         *self.heard.lock()
     }
 
@@ -61,7 +61,7 @@ impl Contacts {
         let mut heard = self.heard.lock();
         let before = heard.vote;
         if vote >= before {
-            *heard = Heard { vote, at: Instant::now() };
+            *heard = LeaderContact { vote, at: Instant::now() };
         }
         before
     }

@@ -36,13 +36,13 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 use uuid::Uuid;
 
-use super::contacts::Heard;
+use super::contacts::LeaderContact;
+use super::generations::GenerationTracker;
+use super::keep_alive::send_keep_alives;
 use super::network::{self, Network};
 use super::pre_votes::{PreVote, PreVoteCall, PreVoteReply, PreVotes, VoterView, is_majority};
-use super::pulses::send_pulses;
 use super::raft::{LogIdRecord, Member, TypeConfig};
 use super::raft_config::RaftTimeouts;
-use super::stamps::StampKeeper;
 use super::unelected;
 
 type Metrics = RaftMetrics<u64, Member>;
@@ -59,7 +59,7 @@ pub(super) struct Elections {
     aside_until: watch::Sender<Instant>,
     started_at: Instant,
     has_known_leader: AtomicBool,
-    pub(super) stamps: StampKeeper,
+    pub(super) generations: GenerationTracker,
     /// As [`PreVotes::why_waiting`] at the last pre-vote that has failed.
     pub(super) why_waiting: watch::Sender<Option<String>>,
 }
@@ -82,7 +82,7 @@ impl Elections {
         network: Network,
         timings: RaftTimeouts,
         published: watch::Receiver<VersionedImage>,
-        stamps: StampKeeper,
+        generations: GenerationTracker,
     ) -> Self {
         Self {
             raft,
@@ -93,7 +93,7 @@ impl Elections {
             aside_until: watch::Sender::new(Instant::now()),
             started_at: Instant::now(),
             has_known_leader: AtomicBool::new(false),
-            stamps,
+            generations,
             why_waiting: watch::Sender::new(None),
         }
     }
@@ -112,7 +112,7 @@ impl Elections {
     pub(super) async fn run(self: Arc<Self>) {
         tokio::select! {
             () = self.keep_time() => {}
-            () = send_pulses(&self.raft, &self.network, &self.timings) => {}
+            () = send_keep_alives(&self.raft, &self.network, &self.timings) => {}
         }
     }
 
@@ -216,7 +216,7 @@ impl Elections {
         let membership = metrics.membership_config.membership();
         let heard = contacts.heard();
         let now = Instant::now();
-        let next_look = now + self.timings.heartbeat;
+        let next_check = now + self.timings.heartbeat;
 
         let leader = Some(heard.vote.leader_id.node_id).filter(|leader| heard.vote.committed && *leader != metrics.id);
         let current_leader = leader.filter(|_| now < heard.at + self.timings.election);
@@ -232,7 +232,7 @@ impl Elections {
         let is_me =
             |id: u64| id == metrics.id && membership.get_node(&id).is_some_and(|member| member.store_id == store_id);
         let Some(rank) = membership.voter_ids().filter(|id| Some(*id) != leader).position(is_me) else {
-            return Some(next_look);
+            return Some(next_check);
         };
 
         let slack = self.timings.slack(contacts.writes().last, timers.attempts);
@@ -241,7 +241,7 @@ impl Elections {
             self.timings.election_after(rank, timers.draw) + if may_be_electing { slack } else { Duration::ZERO };
         let due = heard.at.max(timers.waits_since) + wait;
         if now < due {
-            return Some(due.min(next_look));
+            return Some(due.min(next_check));
         }
 
         if self.may_campaign(membership).await && self.campaign(membership, heard, slack).await.ok()? {
@@ -249,7 +249,7 @@ impl Elections {
         }
         timers.waits_since = Instant::now();
         timers.draw = draw();
-        Some(next_look)
+        Some(next_check)
     }
 
     /// Holds the pre-vote.
@@ -298,7 +298,7 @@ impl Elections {
     async fn campaign(
         &self,
         membership: &Membership<u64, Member>,
-        heard: Heard,
+        heard: LeaderContact,
         slack: Duration,
     ) -> Result<bool, Fatal<u64>> {
         let contacts = &self.network.contacts;
@@ -383,7 +383,7 @@ impl Elections {
             lacks_registration: last.is_some_and(|last| Some(last.index) < registered_at),
             restarted_ms: reply.restarted_ms,
             store_id: voter.store_id,
-            stamps: reply.stamps,
+            generations: reply.generations,
             view: reply.view,
         }
     }
@@ -404,7 +404,7 @@ impl Elections {
         let VersionedImage { version, image } = self.published.borrow().clone();
         let fenced = || image.nodes.values().filter(|node| node.state == NodeState::Fenced);
         let view = VoterView {
-            is_starting: self.stamps.own().is_none(),
+            is_starting: self.generations.own().is_none(),
             version,
             offline: fenced().map(|node| node.node_id.get()).collect(),
             registered: fenced()
@@ -413,7 +413,7 @@ impl Elections {
                 .collect(),
         };
         let granted = granted && !self.network.contacts.is_forked();
-        PreVoteReply { granted, last, restarted_ms: self.restarted_ms(), stamps: self.stamps.known(), view }
+        PreVoteReply { granted, last, restarted_ms: self.restarted_ms(), generations: self.generations.known(), view }
     }
 
     fn publish(&self, leader: Option<NodeId>, metrics: &Metrics) {

@@ -15,8 +15,8 @@ use tidegate_model::metadata::name_nodes;
 use tidegate_types::NodeId;
 use uuid::Uuid;
 
+use super::generations::StoreGenerations;
 use super::raft::{LogIdRecord, Member};
-use super::stamps::Stamps;
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct PreVoteCall {
@@ -34,7 +34,7 @@ pub(super) struct PreVoteReply {
     pub(super) restarted_ms: Option<u64>,
     /// The stamp of the voter's store, and those that it has for the others.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) stamps: Stamps,
+    pub(super) generations: StoreGenerations,
     #[serde(default)]
     pub(super) view: VoterView,
 }
@@ -63,7 +63,7 @@ pub(super) struct PreVote {
     /// As [`PreVoteReply::restarted_ms`].
     pub(super) restarted_ms: Option<u64>,
     pub(super) store_id: Uuid,
-    pub(super) stamps: Stamps,
+    pub(super) generations: StoreGenerations,
     pub(super) view: VoterView,
 }
 
@@ -158,8 +158,9 @@ impl PreVotes {
 
     /// Whether the store of a voter may have forgotten entries that it has acknowledged.
     fn is_old(&self, vote: &PreVote) -> bool {
-        let own = vote.stamps.get(&vote.store_id);
-        vote.lacks_registration || self.replies.values().flatten().any(|other| other.stamps.get(&vote.store_id) > own)
+        let own = vote.generations.get(&vote.store_id);
+        vote.lacks_registration
+            || self.replies.values().flatten().any(|other| other.generations.get(&vote.store_id) > own)
     }
 
     fn select(&self, is_selected: impl Fn(&PreVote) -> bool) -> BTreeSet<u64> {
@@ -179,17 +180,17 @@ pub(super) fn is_majority(membership: &Membership<u64, Member>, nodes: &BTreeSet
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::quorum::stamps::Stamp;
+    use crate::quorum::generations::StoreGeneration;
 
     const GRACE: Duration = Duration::from_secs(5);
 
     /// `counts` has the stamps that the voter knows for the stores 1 and 2.
     fn agreement(voter: u128, counts: [u64; 2]) -> PreVote {
-        let stamps = (1..)
+        let generations = (1..)
             .zip(counts)
-            .map(|(store, count)| (Uuid::from_u128(store), Stamp { broker_epoch: 7, count }))
+            .map(|(store, count)| (Uuid::from_u128(store), StoreGeneration { broker_epoch: 7, count }))
             .collect();
-        PreVote { agrees: true, store_id: Uuid::from_u128(voter), stamps, ..PreVote::default() }
+        PreVote { agrees: true, store_id: Uuid::from_u128(voter), generations, ..PreVote::default() }
     }
 
     fn refusal(is_ahead: bool) -> Option<PreVote> {
@@ -249,7 +250,7 @@ mod tests {
     fn an_older_copy_counts_only_when_all_have_answered() {
         let copies = [
             agreement(2, [3, 3]),
-            PreVote { stamps: Stamps::new(), ..agreement(2, [3, 3]) },
+            PreVote { generations: StoreGenerations::new(), ..agreement(2, [3, 3]) },
             PreVote { lacks_registration: true, ..agreement(2, [5, 5]) },
         ];
         for (copy, restarted_ms) in copies.iter().flat_map(|copy| [(copy, None), (copy, Some(60_000))]) {

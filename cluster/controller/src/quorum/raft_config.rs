@@ -116,13 +116,13 @@ impl Default for RaftSnapshotPolicy {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Bootstrap {
     /// It creates a cluster of one voter. The caller draws both values at random. Later starts ignore them.
-    Found {
+    NewCluster {
         /// The id of the cluster.
         cluster_id: ClusterId,
         /// The secret of the cluster.
         secret: ClusterSecret,
     },
-    /// It waits until a cluster adds it, or until [`RaftQuorum::found`](super::RaftQuorum::found) is called.
+    /// It waits until a cluster adds it, or until [`RaftQuorum::create_cluster`](super::RaftQuorum::create_cluster) is called.
     WaitToBeAdded,
 }
 

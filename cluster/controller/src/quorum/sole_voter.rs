@@ -10,7 +10,7 @@ use openraft::{CommittedLeaderId, Entry, EntryPayload, LogId, Membership, Vote};
 use tidegate_machines::metadata::codec;
 use tidegate_machines::metadata::state::MetadataState;
 use tidegate_model::metadata::command::Command;
-use tidegate_model::metadata::evidence::Doubt;
+use tidegate_model::metadata::election::LossRisk;
 use tidegate_model::metadata::quorum::QuorumError;
 use tidegate_storage::kv::KvStore;
 use tidegate_types::{NodeId, TopicPartition};
@@ -75,7 +75,8 @@ impl Plan {
 
         for (topic, partition, of) in state.image().partitions() {
             let name = TopicPartition { topic: topic.name.clone(), partition };
-            let is_eligible = of.eligible.contains(&node_id) && of.evidence.doubts.get(&node_id) != Some(&Doubt::Lost);
+            let is_eligible =
+                of.eligible.contains(&node_id) && of.election.loss_risks.get(&node_id) != Some(&LossRisk::Lost);
             if of.in_sync.contains(&node_id) || is_eligible {
                 plan.in_sync += 1;
             } else if of.replicas.contains(&node_id) {

@@ -13,18 +13,18 @@ const SETTLE_TIME: Duration = Duration::from_secs(15);
 
 /// The nodes that are online, not drained, and in sync wherever there is a leader. Each has the index of the entry that
 /// has made it online.
-pub(super) type FitNodes = BTreeMap<NodeId, u64>;
+pub(super) type HealthyNodes = BTreeMap<NodeId, u64>;
 
-pub(super) fn fit_nodes(image: &MetadataImage) -> FitNodes {
+pub(super) fn healthy_nodes(image: &MetadataImage) -> HealthyNodes {
     let led = image.partitions().filter(|(.., state)| state.leader.is_some() && state.is_under_replicated());
     let lagging: BTreeSet<_> =
         led.flat_map(|(.., state)| state.settled_replicas().iter().filter(|it| !state.in_sync.contains(it))).collect();
-    let fit = image.nodes.values().filter(|node| node.is_available() && !lagging.contains(&node.node_id));
-    fit.map(|node| (node.node_id, node.since)).collect()
+    let candidates = image.nodes.values().filter(|node| node.is_available() && !lagging.contains(&node.node_id));
+    candidates.map(|node| (node.node_id, node.since)).collect()
 }
 
 #[derive(Debug)]
-struct Return {
+struct RejoinedNode {
     since: u64,
     /// `None` after the election.
     due_at: Option<Instant>,
@@ -34,7 +34,7 @@ struct Return {
 #[derive(Debug)]
 pub(super) struct BalanceSchedule {
     balanced_at: Instant,
-    returns: BTreeMap<NodeId, Return>,
+    returns: BTreeMap<NodeId, RejoinedNode>,
 }
 
 impl BalanceSchedule {
@@ -43,10 +43,10 @@ impl BalanceSchedule {
     }
 
     /// Whether an election is due. It stays due until [`BalanceSchedule::done`].
-    pub(super) fn is_due(&mut self, fit: &FitNodes, interval: Duration, now: Instant) -> bool {
-        self.returns.retain(|node, known| fit.get(node) == Some(&known.since));
-        for (node, since) in fit {
-            self.returns.entry(*node).or_insert(Return { since: *since, due_at: Some(now + SETTLE_TIME) });
+    pub(super) fn is_due(&mut self, candidates: &HealthyNodes, interval: Duration, now: Instant) -> bool {
+        self.returns.retain(|node, known| candidates.get(node) == Some(&known.since));
+        for (node, since) in candidates {
+            self.returns.entry(*node).or_insert(RejoinedNode { since: *since, due_at: Some(now + SETTLE_TIME) });
         }
         now - self.balanced_at >= interval || self.returns.values().any(|it| it.due_at.is_some_and(|at| at <= now))
     }
@@ -82,8 +82,8 @@ mod tests {
         ];
         for (second, since, is_due) in steps {
             let now = start + Duration::from_secs(second);
-            let fit = since.map(|since| (NodeId::new(1), since)).into_iter().collect();
-            assert_eq!(schedule.is_due(&fit, Duration::from_secs(300), now), is_due, "second {second}");
+            let candidates = since.map(|since| (NodeId::new(1), since)).into_iter().collect();
+            assert_eq!(schedule.is_due(&candidates, Duration::from_secs(300), now), is_due, "second {second}");
             if is_due {
                 schedule.done(now);
             }

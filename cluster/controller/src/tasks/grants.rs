@@ -6,45 +6,45 @@ use std::time::Duration;
 use tidegate_types::NodeId;
 use tokio::time::Instant;
 
-use super::messages::Withdrawal;
+use super::messages::LeaseRevocation;
 
 #[derive(Debug, Clone, Copy)]
-struct Withdrawn {
+struct RevokedLease {
     since: u64,
     until: Instant,
 }
 
 #[derive(Debug)]
-pub(super) struct Grants {
+pub(super) struct LeaseGrants {
     /// An earlier process may have confirmed any node until then.
     started_at: Instant,
-    confirmed_at: BTreeMap<NodeId, Instant>,
-    withdrawn: BTreeMap<NodeId, Withdrawn>,
+    granted_at: BTreeMap<NodeId, Instant>,
+    revoked: BTreeMap<NodeId, RevokedLease>,
 }
 
-impl Grants {
+impl LeaseGrants {
     pub(super) fn new(started_at: Instant) -> Self {
-        Self { started_at, confirmed_at: BTreeMap::new(), withdrawn: BTreeMap::new() }
+        Self { started_at, granted_at: BTreeMap::new(), revoked: BTreeMap::new() }
     }
 
     /// Whether a node with this `since` in the metadata is confirmed. From its fence on, the metadata alone decides.
-    pub(super) fn confirm(&mut self, node: NodeId, since: u64, now: Instant) -> bool {
-        let is_withdrawn = self.withdrawn.get(&node).is_some_and(|it| since <= it.since && now < it.until);
+    pub(super) fn grant(&mut self, node: NodeId, since: u64, now: Instant) -> bool {
+        let is_withdrawn = self.revoked.get(&node).is_some_and(|it| since <= it.since && now < it.until);
         if !is_withdrawn {
-            self.confirmed_at.insert(node, now);
+            self.granted_at.insert(node, now);
         }
         !is_withdrawn
     }
 
     /// Stops confirming a node, and returns what is left of its `lease`. The controller then has the time of another
     /// lease for the fence, and may fail.
-    pub(super) fn withdraw(&mut self, withdrawal: Withdrawal, lease: Duration, now: Instant) -> Duration {
-        let Withdrawal { node, since } = withdrawal;
-        self.withdrawn.retain(|_, it| now < it.until);
-        let known = self.withdrawn.get(&node).map_or(0, |it| it.since);
-        self.withdrawn.insert(node, Withdrawn { since: since.max(known), until: now + 2 * lease });
+    pub(super) fn revoke(&mut self, revocation: LeaseRevocation, lease: Duration, now: Instant) -> Duration {
+        let LeaseRevocation { node, since } = revocation;
+        self.revoked.retain(|_, it| now < it.until);
+        let known = self.revoked.get(&node).map_or(0, |it| it.since);
+        self.revoked.insert(node, RevokedLease { since: since.max(known), until: now + 2 * lease });
 
-        (*self.confirmed_at.get(&node).unwrap_or(&self.started_at) + lease).saturating_duration_since(now)
+        (*self.granted_at.get(&node).unwrap_or(&self.started_at) + lease).saturating_duration_since(now)
     }
 }
 
@@ -57,11 +57,11 @@ mod tests {
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         let node = NodeId::new(2);
-        for (since, seconds, is_confirmed) in [(6, 8, false), (7, 27, false), (7, 28, true), (8, 9, true)] {
-            let mut grants = Grants::new(start);
-            assert!(grants.confirm(node, 7, at(5)));
-            assert_eq!(grants.withdraw(Withdrawal { node, since: 7 }, Duration::from_secs(10), at(8)).as_secs(), 7);
-            assert_eq!(grants.confirm(node, since, at(seconds)), is_confirmed);
+        for (since, seconds, is_granted) in [(6, 8, false), (7, 27, false), (7, 28, true), (8, 9, true)] {
+            let mut grants = LeaseGrants::new(start);
+            assert!(grants.grant(node, 7, at(5)));
+            assert_eq!(grants.revoke(LeaseRevocation { node, since: 7 }, Duration::from_secs(10), at(8)).as_secs(), 7);
+            assert_eq!(grants.grant(node, since, at(seconds)), is_granted);
         }
     }
 }

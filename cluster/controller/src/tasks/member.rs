@@ -9,18 +9,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tidegate_cluster::controller::ControllerHandle as _;
+use tidegate_cluster::membership::controller::ControllerHandle as _;
+use tidegate_cluster::membership::reports::Reports;
 use tidegate_cluster::peer::CallFailure;
 use tidegate_cluster::peer::client::CallError;
 use tidegate_cluster::peer::message::{Kind, NodeIdentity};
-use tidegate_cluster::reports::Reports;
 use tidegate_model::metadata::node::NodeState;
 use tidegate_model::metadata::quorum::{MetadataQuorum as _, QuorumError};
 use tidegate_types::NodeId;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::forks::OWN_FORK;
-use super::messages::{Heartbeat, Introduction, JoinReply};
+use super::messages::{Heartbeat, JoinReply, NodeInfo};
 use super::{Controller, MemberStatus, ReceivedReport};
 
 /// The shortest time between two heartbeats.
@@ -118,10 +118,10 @@ impl Controller {
             return Ok(Some(MemberStatus::Waiting(format!("metadata-differs: {OWN_FORK}"))));
         }
 
-        let me = self.introduction().await?;
+        let me = self.node_info().await?;
         if self.quorum.check_leading().is_ok() {
             if let Some((cluster_id, secret)) = self.config.new_cluster {
-                self.quorum.found(cluster_id, secret).await?;
+                self.quorum.create_cluster(cluster_id, secret).await?;
             }
             return self.answer_join(me.node, me.clone()).await.map(|_| None);
         }
@@ -139,8 +139,8 @@ impl Controller {
             })
         };
         let replies: Vec<JoinResult> = join_all(addresses.iter().map(ask).collect::<Vec<_>>()).await;
-        if let Some((cluster_id, secret)) = self.config.new_cluster.filter(|_| self.may_found(&me, &replies)) {
-            self.quorum.found(cluster_id, secret).await?;
+        if let Some((cluster_id, secret)) = self.config.new_cluster.filter(|_| self.may_bootstrap(&me, &replies)) {
+            self.quorum.create_cluster(cluster_id, secret).await?;
             tracing::info!(%cluster_id, "all founders have empty data directories: this node has founded the cluster");
             return Ok(None);
         }
@@ -148,9 +148,9 @@ impl Controller {
     }
 
     /// The addresses of all other nodes that this node knows of, with the nodes that are expected there.
-    fn addresses(&self, me: &Introduction) -> BTreeMap<String, Option<NodeId>> {
+    fn addresses(&self, me: &NodeInfo) -> BTreeMap<String, Option<NodeId>> {
         let seeds = self.config.seeds.iter().map(|address| (address.clone(), None));
-        let founders = self.config.founders.iter().map(|(node, address)| (address.clone(), Some(*node)));
+        let initial_voters = self.config.initial_voters.iter().map(|(node, address)| (address.clone(), Some(*node)));
         let members = self
             .quorum
             .membership()
@@ -158,19 +158,19 @@ impl Controller {
             .into_iter()
             .filter_map(|(node, member)| Some((member.peer_address?, Some(node))));
         seeds
-            .chain(founders)
+            .chain(initial_voters)
             .chain(members)
             .filter(|(address, node)| *address != me.peer_address && *node != Some(me.node.node_id))
             .collect()
     }
 
-    fn may_found(&self, me: &Introduction, replies: &[JoinResult]) -> bool {
+    fn may_bootstrap(&self, me: &NodeInfo, replies: &[JoinResult]) -> bool {
         let has_none = |node: &NodeId| {
             replies.iter().any(|reply| matches!(reply, Ok((from, Ok(JoinReply::NoCluster))) if from == node))
         };
         let knows_cluster = replies.iter().flatten().any(|(_, reply)| *reply != Ok(JoinReply::NoCluster));
-        let mut founders = self.config.founders.keys();
-        me.is_empty && !knows_cluster && founders.next() == Some(&me.node.node_id) && founders.all(has_none)
+        let mut initial_voters = self.config.initial_voters.keys();
+        me.is_empty && !knows_cluster && initial_voters.next() == Some(&me.node.node_id) && initial_voters.all(has_none)
     }
 
     fn set_status(&self, status: MemberStatus) {
@@ -191,7 +191,7 @@ impl Controller {
 
 /// The status of a node after the replies to its calls to join; `None` if it is accepted.
 fn status_after<'a>(
-    me: &Introduction,
+    me: &NodeInfo,
     why_no_election: Option<&str>,
     replies: impl Iterator<Item = (&'a String, &'a JoinResult)>,
 ) -> Option<MemberStatus> {

@@ -9,15 +9,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidegate_cluster::controller::ControllerHandle as _;
-use tidegate_cluster::controller::MemberChange;
+use tidegate_cluster::membership::controller::ControllerHandle as _;
+use tidegate_cluster::membership::controller::MemberChange;
 use tidegate_cluster::peer::message::{Kind, NodeIdentity};
 use tidegate_model::error::Error;
 use tidegate_model::metadata::command::{Command, CommandRejection, CommandResult};
 use tidegate_model::metadata::quorum::{MetadataQuorum as _, QuorumError};
 use tidegate_types::NodeId;
 
-use super::messages::{ChangeReply, Introduction, JoinReply};
+use super::messages::{ChangeReply, JoinReply, NodeInfo};
 use super::{Controller, voters};
 
 /// The most members. The leader sends each entry of the log to each of them.
@@ -69,7 +69,7 @@ impl Controller {
     pub(super) async fn answer_join(
         self: &Arc<Self>,
         caller: NodeIdentity,
-        node: Introduction,
+        node: NodeInfo,
     ) -> Result<JoinReply, QuorumError> {
         if self.quorum.is_empty().await? {
             return Ok(JoinReply::NoCluster);
@@ -93,9 +93,9 @@ impl Controller {
     }
 
     /// Makes a node a member, or gives a member its new address.
-    async fn admit(&self, node: &Introduction, is_by_operator: bool) -> Result<JoinReply, QuorumError> {
+    async fn admit(&self, node: &NodeInfo, is_by_operator: bool) -> Result<JoinReply, QuorumError> {
         let node_id = node.node.node_id;
-        let Introduction { node: identity, peer_address: address, .. } = node;
+        let NodeInfo { node: identity, peer_address: address, .. } = node;
         let known = self.quorum.client(node_id);
         if known.as_ref().is_some_and(|known| known.to == *identity && known.address.as_ref() == Some(address)) {
             return Ok(JoinReply::Accepted);
@@ -105,7 +105,7 @@ impl Controller {
         }
         let is_registered = self.metadata().image.nodes.contains_key(&node_id);
         let may_join = is_by_operator
-            || (node.joins_itself && (self.config.has_secret || self.config.founders.contains_key(&node_id)));
+            || (node.joins_itself && (self.config.has_secret || self.config.initial_voters.contains_key(&node_id)));
         match known {
             Some(known) if known.to != *identity => {
                 return Ok(JoinReply::Wait(format!(
@@ -139,7 +139,7 @@ impl Controller {
     }
 
     /// Why a node cannot be a member, whatever store the cluster knows for it.
-    async fn objection(&self, node: &Introduction) -> Option<JoinReply> {
+    async fn objection(&self, node: &NodeInfo) -> Option<JoinReply> {
         let image = self.metadata().image;
         let node_id = node.node.node_id;
         if let Some((own, other)) = image.cluster_id.zip(node.cluster_id).filter(|(own, other)| own != other) {
@@ -173,7 +173,7 @@ impl Controller {
         }
     }
 
-    async fn add_node(&self, node: &Introduction) -> Result<ChangeReply, QuorumError> {
+    async fn add_node(&self, node: &NodeInfo) -> Result<ChangeReply, QuorumError> {
         Ok(match self.admit(node, true).await? {
             JoinReply::Accepted => self.done(node.node.node_id),
             JoinReply::Wait(reason) | JoinReply::Refused(reason) => ChangeReply::Refused(reason),
@@ -188,12 +188,13 @@ impl Controller {
             return Ok(ChangeReply::NodeNotFound(node_id));
         }
         let others: BTreeSet<_> = membership.voters.iter().copied().filter(|voter| *voter != node_id).collect();
-        let mut fit = self.fit_members(&image, &membership);
-        fit.retain(|fit| fit.node_id != node_id);
-        let has_majority =
-            |voters: &BTreeSet<_>| 2 * fit.iter().filter(|fit| voters.contains(&fit.node_id)).count() > voters.len();
+        let mut candidates = self.voter_candidates(&image, &membership);
+        candidates.retain(|node| node.node_id != node_id);
+        let has_majority = |voters: &BTreeSet<_>| {
+            2 * candidates.iter().filter(|node| voters.contains(&node.node_id)).count() > voters.len()
+        };
         // The number of voters stays odd.
-        let voters = voters::fill(others.clone(), &fit, others.len() | 1).filter(has_majority);
+        let voters = voters::fill(others.clone(), &candidates, others.len() | 1).filter(has_majority);
         let is_voter = others.len() < membership.voters.len();
         if is_voter && voters.is_none() {
             return Ok(ChangeReply::Refused(format!(

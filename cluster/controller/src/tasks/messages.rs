@@ -1,18 +1,18 @@
 //! The bodies of the calls about members: JSON. Fields and variants are never renamed.
 
 use serde::{Deserialize, Serialize};
+use tidegate_cluster::membership::reports::NodeReport;
 use tidegate_cluster::peer::message::NodeIdentity;
-use tidegate_cluster::reports::NodeReport;
 use tidegate_model::metadata::version::Versions;
 use tidegate_types::time::TimeBounds;
 use tidegate_types::{ClusterId, NodeId};
 
 use super::forks::Registration;
-use crate::quorum::Stamp;
+use crate::quorum::StoreGeneration;
 
 /// What a node says about itself: the reply to `Hello`, and the body of `Join`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Introduction {
+pub(super) struct NodeInfo {
     pub(super) node: NodeIdentity,
     pub(super) peer_address: String,
     /// The cluster that the node belongs to, or is configured for.
@@ -51,28 +51,28 @@ pub(super) struct Heartbeat {
     pub(super) report: Option<NodeReport>,
 }
 
-/// The body of `Confirm`.
+/// The body of `NodeLease`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct ConfirmCall {
+pub(super) struct LeaseCall {
     /// A metadata version that the called node waits for, briefly.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) awaited: Option<u64>,
     /// A node that the controller is about to fence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) withdrawal: Option<Withdrawal>,
+    pub(super) revocation: Option<LeaseRevocation>,
 }
 
 /// A node that gets no more confirmations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Withdrawal {
+pub(super) struct LeaseRevocation {
     pub(super) node: NodeId,
     /// Its `since` in the metadata.
     pub(super) since: u64,
 }
 
-/// The reply to `Confirm`.
+/// The reply to `NodeLease`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct ConfirmReply {
+pub(super) struct LeaseReply {
     /// The version of the node's metadata. A caller that is not confirmed gets the largest number.
     pub(super) version: u64,
     /// What is left of the lease that the call has withdrawn.
@@ -83,7 +83,7 @@ pub(super) struct ConfirmReply {
     pub(super) hash: Option<String>,
     /// The last stamp that the node has saved in its store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) stamp: Option<Stamp>,
+    pub(super) generation: Option<StoreGeneration>,
     /// What the node's own clock says.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) time: Option<TimeBounds>,

@@ -4,23 +4,23 @@
 //! | module | runs on | subject |
 //! |---|---|---|
 //! | `member` | each node | founding or joining a cluster, heartbeats |
-//! | `confirm`, `confirmations` | each node | its standing, its stamps, and the nodes that it cannot reach |
+//! | `node_lease`, `renewals` | each node | its standing, its stamps, and the nodes that it cannot reach |
 //! | `grants` | each node | the leases that it gives to others |
-//! | `duties` | the controller | fencing, voters, preferred leaders, replicas of internal topics |
+//! | `active` | the controller | fencing, voters, preferred leaders, replicas of internal topics |
 //! | `members` | the controller | joins, and an operator's changes of the members |
-//! | `balance`, `sessions`, `voters` | | the decisions of `duties`, without I/O |
+//! | `balance`, `sessions`, `voters` | | the decisions of `active`, without I/O |
 //! | `suspects` | each node | refused connections |
 //! | `messages` | | the calls between them |
 
+mod active;
 mod balance;
-mod confirm;
-mod confirmations;
-mod duties;
 mod forks;
 mod grants;
 mod member;
 mod members;
 mod messages;
+mod node_lease;
+mod renewals;
 mod sessions;
 mod suspects;
 mod voters;
@@ -33,11 +33,11 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
 use tidegate_cluster::SteadyClock;
-use tidegate_cluster::controller::{ControllerHandle, MemberChange};
+use tidegate_cluster::membership::controller::{ControllerHandle, MemberChange};
+use tidegate_cluster::membership::node_lease::NodeLease;
+use tidegate_cluster::membership::reports::{NodeReport, Reports};
 use tidegate_cluster::peer::client::{CallError, PeerClient};
 use tidegate_cluster::peer::message::{Kind, NodeIdentity, PeerError, PeerRequest, json, parse};
-use tidegate_cluster::reports::{NodeReport, Reports};
-use tidegate_cluster::standing::Standing;
 use tidegate_model::error::Error;
 use tidegate_model::metadata::image::{ClusterSecret, VersionedImage};
 use tidegate_model::metadata::name_nodes;
@@ -49,10 +49,10 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use self::confirmations::{Confirmations, Hashed};
 use self::forks::Forks;
-use self::grants::Grants;
-use self::messages::{Heartbeat, Introduction};
+use self::grants::LeaseGrants;
+use self::messages::{Heartbeat, NodeInfo};
+use self::renewals::{LeaseRenewals, MetadataHash};
 use self::sessions::NodeSessions;
 use self::suspects::Suspects;
 pub use self::suspects::WatchedTransport;
@@ -73,7 +73,7 @@ pub struct MemberConfig {
     pub new_cluster: Option<(ClusterId, ClusterSecret)>,
     /// The nodes that found a cluster together, with their peer addresses. The first one founds it when all have empty
     /// stores.
-    pub founders: BTreeMap<NodeId, String>,
+    pub initial_voters: BTreeMap<NodeId, String>,
     /// Peer addresses of other nodes of the cluster.
     pub seeds: Vec<String>,
     /// Whether nodes prove a secret when they connect. Without one, only the founders join by themselves.
@@ -104,10 +104,10 @@ pub struct Controller {
     status: watch::Sender<MemberStatus>,
     /// When the controller has last answered a heartbeat of this node.
     answered_at: Mutex<Option<Instant>>,
-    standing: Arc<Standing>,
-    confirmations: Mutex<Confirmations>,
-    grants: Mutex<Grants>,
-    hash: Mutex<Hashed>,
+    node_lease: Arc<NodeLease>,
+    renewals: Mutex<LeaseRenewals>,
+    grants: Mutex<LeaseGrants>,
+    hash: Mutex<MetadataHash>,
     /// The report of this node; `None` until its broker has started.
     own_report: watch::Sender<Option<NodeReport>>,
     /// The latest report of each node.
@@ -143,9 +143,9 @@ impl Controller {
             forks: Mutex::default(),
             status: watch::Sender::new(MemberStatus::Waiting("the node looks for its cluster".to_owned())),
             answered_at: Mutex::default(),
-            standing: Arc::new(Standing::new()),
-            confirmations: Mutex::default(),
-            grants: Mutex::new(Grants::new(Instant::now())),
+            node_lease: Arc::new(NodeLease::new()),
+            renewals: Mutex::default(),
+            grants: Mutex::new(LeaseGrants::new(Instant::now())),
             hash: Mutex::default(),
             own_report: watch::Sender::new(None),
             reports: Mutex::default(),
@@ -158,7 +158,7 @@ impl Controller {
         controller.spawn(Arc::clone(&controller).send_heartbeats());
         controller.spawn(Arc::clone(&controller).stay_member());
         controller.spawn(Arc::clone(&controller).control());
-        controller.spawn(Arc::clone(&controller).keep_standing());
+        controller.spawn(Arc::clone(&controller).keep_lease_renewed());
         controller.spawn(Arc::clone(&controller).keep_hash());
         controller
     }
@@ -179,8 +179,8 @@ impl Controller {
     async fn answer_request(self: &Arc<Self>, request: &PeerRequest) -> Result<Bytes, PeerError> {
         let stopped = |error: QuorumError| PeerError::Stopped(error.to_string());
         match request.kind {
-            Kind::Hello => Ok(json(&self.introduction().await.map_err(stopped)?)),
-            Kind::Confirm => Ok(json(&self.answer_confirm(request.from, parse(&request.body)?).await)),
+            Kind::Hello => Ok(json(&self.node_info().await.map_err(stopped)?)),
+            Kind::NodeLease => Ok(json(&self.answer_lease_call(request.from, parse(&request.body)?).await)),
             Kind::Join => Ok(json(&self.answer_join(request.from, parse(&request.body)?).await)),
             Kind::Heartbeat | Kind::ChangeMembers | Kind::Progress if !self.quorum.is_member(request.from) => {
                 Err(PeerError::UnknownStore)
@@ -224,8 +224,8 @@ impl Controller {
         Ok(Some(self.reports()))
     }
 
-    async fn introduction(&self) -> Result<Introduction, QuorumError> {
-        Ok(Introduction {
+    async fn node_info(&self) -> Result<NodeInfo, QuorumError> {
+        Ok(NodeInfo {
             node: self.identity(),
             peer_address: self.config.peer_address.clone(),
             cluster_id: self.metadata().image.cluster_id.or(self.config.cluster_id),
@@ -236,7 +236,7 @@ impl Controller {
     }
 
     /// Asks who is at an address. `node` is the node that is expected there.
-    async fn hello(&self, node: Option<NodeId>, address: &str) -> Result<Introduction, CallError> {
+    async fn hello(&self, node: Option<NodeId>, address: &str) -> Result<NodeInfo, CallError> {
         Ok(self.client_at(node, address).call_any(Kind::Hello, &(), HELLO_TIMEOUT).await?.1)
     }
 
@@ -269,16 +269,16 @@ impl ControllerHandle for Controller {
         self.quorum.identity()
     }
 
-    fn standing(&self) -> &Arc<Standing> {
-        &self.standing
+    fn node_lease(&self) -> &Arc<NodeLease> {
+        &self.node_lease
     }
 
     fn answer(self: Arc<Self>, request: &PeerRequest) -> BoxFuture<'_, Result<Bytes, PeerError>> {
         Box::pin(async move { self.answer_request(request).await })
     }
 
-    fn begin_stamps(self: Arc<Self>) {
-        self.spawn(Arc::clone(&self).keep_stamps());
+    fn start_store_generations(self: Arc<Self>) {
+        self.spawn(Arc::clone(&self).advance_generations());
     }
 
     fn spread(&self, version: u64) -> BoxFuture<'_, bool> {
@@ -320,17 +320,17 @@ impl ControllerHandle for Controller {
         if let Some(reason) = self.forks.lock().describe() {
             return Some(reason);
         }
-        let nodes: BTreeSet<_> = self.confirmations().differing();
+        let nodes: BTreeSet<_> = self.renewals().differing();
         (!nodes.is_empty()).then(|| format!("{} had other metadata at the same version", name_nodes(&nodes)))
     }
 
     fn unreachable(&self) -> BTreeSet<NodeId> {
-        self.confirmations().unreachable()
+        self.renewals().unreachable()
     }
 
     fn silent(&self) -> BTreeSet<NodeId> {
         let image = self.metadata().image;
-        let mut silent = self.confirmations().silent(image.controller_config.session_timeout * 9 / 10, Instant::now());
+        let mut silent = self.renewals().silent(image.controller_config.session_timeout * 9 / 10, Instant::now());
         silent.retain(|node| image.online_since(*node).is_some());
         silent
     }

@@ -17,12 +17,12 @@ struct NodeSession {
     /// The `since` of the node in the metadata. A new value begins a new session.
     since: u64,
     heard_at: Instant,
-    behind: Option<Behind>,
+    behind: Option<MetadataLag>,
 }
 
 /// A metadata version that a node has not applied yet, and since when that is known.
 #[derive(Debug, Clone, Copy)]
-struct Behind {
+struct MetadataLag {
     version: u64,
     since: Instant,
 }
@@ -47,7 +47,7 @@ impl NodeSessions {
         if let Some(session) = self.sessions.get_mut(&node) {
             session.heard_at = now;
             let still_behind = session.behind.filter(|behind| applied < behind.version);
-            session.behind = still_behind.or((applied < version).then_some(Behind { version, since: now }));
+            session.behind = still_behind.or((applied < version).then_some(MetadataLag { version, since: now }));
         }
     }
 

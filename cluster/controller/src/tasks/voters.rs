@@ -6,7 +6,7 @@ use tidegate_types::NodeId;
 
 /// A member that is fit to vote: it has the role `controller`, is online, and has nearly the whole log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Fit<'a> {
+pub(super) struct VoterCandidate<'a> {
     pub(super) node_id: NodeId,
     pub(super) rack: Option<&'a str>,
 }
@@ -15,25 +15,36 @@ pub(super) struct Fit<'a> {
 ///
 /// Voters stay unless there are more than `size`; a voter that is down is not exchanged. The number is even only after
 /// a voter was removed to be replaced, and until a learner is fit.
-pub(super) fn next_voters(voters: &BTreeSet<NodeId>, leader: NodeId, fit: &[Fit<'_>], size: usize) -> BTreeSet<NodeId> {
+pub(super) fn next_voters(
+    voters: &BTreeSet<NodeId>,
+    leader: NodeId,
+    candidates: &[VoterCandidate<'_>],
+    size: usize,
+) -> BTreeSet<NodeId> {
     if voters.len() > size {
-        let fit_voters: Vec<_> = fit.iter().copied().filter(|fit| voters.contains(&fit.node_id)).collect();
-        return fill(BTreeSet::from([leader]), &fit_voters, size).unwrap_or_else(|| voters.clone());
+        let healthy_voters: Vec<_> = candidates.iter().copied().filter(|node| voters.contains(&node.node_id)).collect();
+        return fill(BTreeSet::from([leader]), &healthy_voters, size).unwrap_or_else(|| voters.clone());
     }
     let odd_sizes = (voters.len() + 1..=size).rev().filter(|size| size % 2 == 1);
-    odd_sizes.into_iter().find_map(|size| fill(voters.clone(), fit, size)).unwrap_or_else(|| voters.clone())
+    odd_sizes.into_iter().find_map(|size| fill(voters.clone(), candidates, size)).unwrap_or_else(|| voters.clone())
 }
 
 /// Adds fit members to `chosen` until there are `size`, first from racks with the fewest voters. `None` if there are
 /// too few.
-pub(super) fn fill(mut chosen: BTreeSet<NodeId>, fit: &[Fit<'_>], size: usize) -> Option<BTreeSet<NodeId>> {
+pub(super) fn fill(
+    mut chosen: BTreeSet<NodeId>,
+    candidates: &[VoterCandidate<'_>],
+    size: usize,
+) -> Option<BTreeSet<NodeId>> {
     while chosen.len() < size {
         let in_rack = |rack| {
-            fit.iter()
+            candidates
+                .iter()
                 .filter(|other| chosen.contains(&other.node_id) && other.rack.is_some() && other.rack == rack)
                 .count()
         };
-        let next = fit.iter().filter(|fit| !chosen.contains(&fit.node_id)).min_by_key(|fit| in_rack(fit.rack))?;
+        let next =
+            candidates.iter().filter(|node| !chosen.contains(&node.node_id)).min_by_key(|node| in_rack(node.rack))?;
         chosen.insert(next.node_id);
     }
     Some(chosen)
@@ -43,14 +54,17 @@ pub(super) fn fill(mut chosen: BTreeSet<NodeId>, fit: &[Fit<'_>], size: usize) -
 mod tests {
     use super::*;
 
-    fn next(voters: &[u64], fit: &[u64], size: usize) -> Vec<u64> {
+    fn next(voters: &[u64], candidates: &[u64], size: usize) -> Vec<u64> {
         let racks = ["a", "a", "b", "b", "c", "c"];
-        let fit: Vec<_> = fit
+        let candidates: Vec<_> = candidates
             .iter()
-            .map(|id| Fit { node_id: NodeId::new(*id), rack: Some(racks[usize::try_from(*id).unwrap() - 1]) })
+            .map(|id| VoterCandidate {
+                node_id: NodeId::new(*id),
+                rack: Some(racks[usize::try_from(*id).unwrap() - 1]),
+            })
             .collect();
         let voters: BTreeSet<_> = voters.iter().copied().map(NodeId::new).collect();
-        next_voters(&voters, *voters.last().unwrap(), &fit, size).into_iter().map(NodeId::get).collect()
+        next_voters(&voters, *voters.last().unwrap(), &candidates, size).into_iter().map(NodeId::get).collect()
     }
 
     #[test]

@@ -4,16 +4,16 @@ use tidegate_model::error::Error;
 use tidegate_types::limits::{BATCH_BYTES_MAX, BATCH_HEADER_BYTES};
 use tidegate_types::{BatchBuilder, Encoding, Limits, RecordBatch, RecordSetBuilder, StoredBatch};
 
-use super::machine::{BatchKind, StateMachine, Step};
+use super::machine::{BatchKind, CallBatch, StateMachine};
 
 /// The size of a batch, without its last key. Each request of a client fits: after a crash, its records are there or
 /// not.
 const BATCH_BYTES: usize = BATCH_BYTES_MAX - (1 << 20);
 
 /// The records of a step in their order, in as few batches as possible.
-pub fn encode<M: StateMachine>(step: &Step<M::Record>, limits: &Limits) -> Result<Vec<RecordBatch>, Error> {
+pub fn encode<M: StateMachine>(batch: &CallBatch<M::Record>, limits: &Limits) -> Result<Vec<RecordBatch>, Error> {
     let mut batches = Vec::new();
-    let mut rest = step.records.as_slice();
+    let mut rest = batch.records.as_slice();
     while let Some((first, others)) = rest.split_first() {
         let kind = M::batch_kind(first);
         if let BatchKind::Marker { marker, timestamp } = kind {
@@ -30,17 +30,17 @@ pub fn encode<M: StateMachine>(step: &Step<M::Record>, limits: &Limits) -> Resul
             if kind == BatchKind::Plain && !set.is_empty() && bytes >= BATCH_BYTES {
                 break;
             }
-            set.push(step.wall, Encoding::Unknown, Some(&key), value.as_deref(), std::iter::empty())
+            set.push(batch.wall, Encoding::Unknown, Some(&key), value.as_deref(), std::iter::empty())
                 .map_err(|error| Error::Internal(format!("a coordinator's record is too large: {error}")))?;
         }
         let set = set.finish();
         rest = &rest[set.len()..];
 
-        let mut batch = BatchBuilder::with_capacity(set.bytes());
-        batch.push(&set);
+        let mut builder = BatchBuilder::with_capacity(set.bytes());
+        builder.push(&set);
         batches.push(match kind {
-            BatchKind::Transactional(stamp) => batch.finish_transactional(stamp),
-            _ => batch.finish(),
+            BatchKind::Transactional(producer_sequence) => builder.finish_transactional(producer_sequence),
+            _ => builder.finish(),
         });
     }
     Ok(batches)

@@ -8,7 +8,7 @@ use tidegate_model::marker::Marker;
 use tidegate_model::metadata::image::MetadataImage;
 use tidegate_model::security::{Accounts, Credential};
 use tidegate_types::{
-    BatchHeader, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerStamp, Record, Timestamp,
+    BatchHeader, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerSequence, Record, Timestamp,
 };
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
@@ -18,7 +18,7 @@ use crate::coordinator::Message;
 
 /// The state of one partition of an internal topic. It has no clock and does no I/O.
 ///
-/// Each change of the state adds records to the [`Step`], and a replay of these records gives the same state.
+/// Each change of the state adds records to the [`CallBatch`], and a replay of these records gives the same state.
 pub trait StateMachine: Default + Send + Sync + 'static {
     /// The topic with the records.
     const TOPIC: InternalTopic;
@@ -62,10 +62,10 @@ pub trait StateMachine: Default + Send + Sync + 'static {
     fn replay(&mut self, batch: &BatchHeader, record: &Record<'_>) -> Result<(), WireError>;
 
     /// Ends the replay.
-    fn begin(&mut self, _image: Arc<MetadataImage>, _step: &mut Step<Self::Record>) {}
+    fn begin(&mut self, _image: Arc<MetadataImage>, _batch: &mut CallBatch<Self::Record>) {}
 
     /// Takes new metadata.
-    fn refresh(&mut self, _image: Arc<MetadataImage>, _step: &mut Step<Self::Record>) {}
+    fn refresh(&mut self, _image: Arc<MetadataImage>, _batch: &mut CallBatch<Self::Record>) {}
 
     /// Whether new metadata can wait until the next call.
     fn is_empty(&self) -> bool {
@@ -73,7 +73,7 @@ pub trait StateMachine: Default + Send + Sync + 'static {
     }
 
     /// Decides a call. The answer or the error leaves when the records of the step are acknowledged.
-    fn answer(&mut self, call: Self::Call, step: &mut Step<Self::Record>) -> Result<Answer<Self::Reply>, Error>;
+    fn answer(&mut self, call: Self::Call, batch: &mut CallBatch<Self::Record>) -> Result<Answer<Self::Reply>, Error>;
 
     /// The effects of the last step. They begin when its records are acknowledged, and are cancelled with the machine.
     fn take_effects(&mut self) -> Vec<Self::Effect> {
@@ -84,10 +84,10 @@ pub trait StateMachine: Default + Send + Sync + 'static {
     fn is_repeatable(call: &Self::Call) -> bool;
 
     /// Ends what has reached its time limit. It runs after each step that leaves no call waiting.
-    fn expire(&mut self, _step: &mut Step<Self::Record>) {}
+    fn expire(&mut self, _batch: &mut CallBatch<Self::Record>) {}
 
     /// Ends each step, before its records are written.
-    fn finish(&mut self, _step: &mut Step<Self::Record>) {}
+    fn finish(&mut self, _batch: &mut CallBatch<Self::Record>) {}
 
     /// When [`StateMachine::expire`] has to run at the latest.
     fn next_check(&self) -> Option<Instant> {
@@ -100,7 +100,7 @@ pub trait StateMachine: Default + Send + Sync + 'static {
 pub enum BatchKind {
     Plain,
     /// Consecutive records with the same stamp are never split over batches.
-    Transactional(ProducerStamp),
+    Transactional(ProducerSequence),
     /// The record stands for a marker. [`StateMachine::encode`] is not called for it.
     Marker {
         marker: Marker,
@@ -118,7 +118,7 @@ pub struct InternalTopic {
 
 /// The time of some calls, and the records that they have made. They are written together.
 #[derive(Debug)]
-pub struct Step<R> {
+pub struct CallBatch<R> {
     pub now: Instant,
     /// The latest time that it can be. What is stored with it never looks older than it is.
     pub wall: Timestamp,
@@ -131,7 +131,7 @@ pub struct Step<R> {
     pub records: Vec<R>,
 }
 
-impl<R> Step<R> {
+impl<R> CallBatch<R> {
     /// A step with a clock that is right, and without accounts.
     pub fn new(now: Instant, wall: Timestamp) -> Self {
         Self { now, wall, earliest: wall, time_for_ages: wall, accounts: None, records: Vec::new() }

@@ -5,9 +5,9 @@ use std::collections::{BTreeSet, HashMap};
 
 use tidegate_model::error::{AbortReason, TransactionError};
 use tidegate_model::marker::Marker;
-use tidegate_model::passes::{KafkaProducer, Passes, TransactionPass};
+use tidegate_model::verification::{KafkaProducer, VerificationGuard, VerificationGuards};
 use tidegate_types::producer_id::sequence_after;
-use tidegate_types::{GroupId, LeaderEpoch, Offset, ProducerEpoch, ProducerStamp, Timestamp};
+use tidegate_types::{GroupId, LeaderEpoch, Offset, ProducerEpoch, ProducerSequence, Timestamp};
 
 /// The epoch of a producer is remembered at least until this many others have ended a transaction.
 const EPOCHS_MAX: usize = 14_000;
@@ -34,7 +34,7 @@ pub struct Producers {
     epochs: HashMap<i64, i16>,
     older_epochs: HashMap<i64, i16>,
     /// Kafka's clients may use an epoch again, so these take the place of `epochs` for them.
-    passes: Passes,
+    guards: VerificationGuards,
 }
 
 impl Producers {
@@ -59,24 +59,24 @@ impl Producers {
     }
 
     /// The pass of a client. Each leader epoch has its own machine, and passes end with that.
-    pub fn pass(&mut self, client: &KafkaProducer) -> TransactionPass {
-        self.passes.take(client, LeaderEpoch::ZERO)
+    pub fn guard(&mut self, client: &KafkaProducer) -> VerificationGuard {
+        self.guards.take(client, LeaderEpoch::ZERO)
     }
 
     /// # Errors
     /// The pass is revoked, or its producer has another transaction open.
-    pub(crate) fn check_pass(&self, pass: &TransactionPass) -> Result<(), TransactionError> {
-        let ProducerEpoch { id, epoch } = pass.holder().producer;
+    pub(crate) fn check_guard(&self, guard: &VerificationGuard) -> Result<(), TransactionError> {
+        let ProducerEpoch { id, epoch } = guard.holder().producer;
         let is_free = self.open.get(&id).is_none_or(|open| open.epoch == epoch);
-        if is_free && pass.is_valid() { Ok(()) } else { Err(TransactionError::Conflict) }
+        if is_free && guard.is_valid() { Ok(()) } else { Err(TransactionError::Conflict) }
     }
 
     /// Revokes the passes of a producer, and returns the first offset of its open transaction.
     ///
     /// # Errors
     /// Its first batch is not acknowledged yet.
-    pub fn seal(&mut self, producer: ProducerEpoch) -> Result<Option<Offset>, TransactionError> {
-        self.passes.revoke(producer);
+    pub fn revoke_guards(&mut self, producer: ProducerEpoch) -> Result<Option<Offset>, TransactionError> {
+        self.guards.revoke(producer);
         let open = self.open.get(&producer.id).filter(|open| open.epoch == producer.epoch);
         open.map(|open| open.first_offset.ok_or(TransactionError::Conflict)).transpose()
     }
@@ -89,7 +89,7 @@ impl Producers {
         group: Option<&GroupId>,
         count: usize,
         written_at: Timestamp,
-    ) -> ProducerStamp {
+    ) -> ProducerSequence {
         let open = self.open.entry(producer.id).or_default();
         open.epoch = producer.epoch;
         open.last_step = number;
@@ -98,7 +98,7 @@ impl Producers {
 
         let sequence = open.next_sequence;
         open.next_sequence = sequence_after(sequence, u32::try_from(count).unwrap_or(u32::MAX));
-        producer.stamp(sequence)
+        producer.with_sequence(sequence)
     }
 
     /// Notes where a record of a transaction is in the log.
@@ -112,7 +112,7 @@ impl Producers {
     /// because an abort can overtake them.
     pub fn end(&mut self, marker: Marker) -> Option<OpenTransaction> {
         let ProducerEpoch { id, epoch } = marker.producer;
-        self.passes.revoke(marker.producer);
+        self.guards.revoke(marker.producer);
         self.epochs.insert(id, epoch.saturating_add(1).max(self.lowest_epoch(id)));
         if self.epochs.len() >= EPOCHS_MAX {
             self.older_epochs = std::mem::take(&mut self.epochs);

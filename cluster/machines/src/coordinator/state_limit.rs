@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use tidegate_model::security::principal::Principal;
-use tidegate_model::share::share;
+use tidegate_model::user_limit::user_limit;
 
 /// Allows `SIZE` bytes or items in total, and at most `OWNER_MAX` for one user.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -36,7 +36,7 @@ impl<const SIZE: usize, const OWNER_MAX: usize> StateLimit<SIZE, OWNER_MAX> {
     /// that is free.
     pub fn limit(&self, used: usize, is_shared: bool) -> usize {
         let free = SIZE.saturating_sub(self.total);
-        if is_shared { share(used, free).min(OWNER_MAX) } else { used.saturating_add(free) }
+        if is_shared { user_limit(used, free).min(OWNER_MAX) } else { used.saturating_add(free) }
     }
 
     /// Whether an owner may add `more`. A change that adds nothing is always allowed.

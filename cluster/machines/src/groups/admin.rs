@@ -8,7 +8,7 @@ use tidegate_model::error::{CommitError, Error, TransactionError};
 use tidegate_model::security::principal::Principal;
 use tidegate_types::{GroupId, LeaderEpoch, MemberId, Offset, Timestamp, TopicId, TopicName, TopicPartition};
 
-use super::all_groups::{GroupCoordinator, Step};
+use super::all_groups::{CallBatch, GroupCoordinator};
 use super::assignor::Assignment;
 use super::barrier::Phase;
 use super::cursor::CursorPosition;
@@ -74,7 +74,7 @@ pub struct MemberDescription {
     /// Partitions that it has been asked to give up.
     pub revoking: Vec<TopicPartition>,
     /// Whether it has left, and its share of the partitions is kept for it.
-    pub is_held: bool,
+    pub is_away: bool,
     /// The assignor in use, if the member is a Kafka client.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub chosen_assignor: Option<String>,
@@ -164,7 +164,7 @@ impl GroupCoordinator {
                 subscription: subscription.clone(),
                 assignment: self.partition_names(&owned.assigned),
                 revoking: self.partition_names(&owned.revoking),
-                is_held: owned.is_held(),
+                is_away: owned.is_away(),
                 chosen_assignor: (!subscription.protocol.is_http()).then(|| assignor.to_owned()),
             }
         });
@@ -212,16 +212,16 @@ impl GroupCoordinator {
     /// [`CommitError`], but not `GroupNotFound`; [`TransactionError::Conflict`] for a condition on a pending offset.
     pub fn commit_offsets(
         &mut self,
-        step: &mut Step,
+        batch: &mut CallBatch,
         (id, member): (&GroupId, Option<&(MemberId, MemberEpoch)>),
         commits: &[(TopicId, OffsetCommit)],
     ) -> Result<(), Error> {
-        let wall = step.wall;
+        let wall = batch.wall;
         // No member reads a topic during its restore.
         let is_restoring =
             |name: &TopicName| self.image.topic(name.as_str()).is_some_and(|topic| topic.history.is_restoring);
         let is_restore = commits.iter().all(|(_, commit)| is_restoring(&commit.partition.topic));
-        self.change(id, step, |change| {
+        self.change(id, batch, |change| {
             if member.is_some() || !is_restore {
                 change.group.check_committer(member, commits)?;
             }
@@ -246,24 +246,24 @@ impl GroupCoordinator {
 
     /// Deletes the groups that had no members for the time of `offsets.retention.minutes`, and the offsets of topics
     /// that a group has not read for that time.
-    pub(super) fn expire_groups(&mut self, step: &mut Step) {
+    pub(super) fn expire_groups(&mut self, batch: &mut CallBatch) {
         let retention = i64::try_from(self.image.offsets_retention().as_millis()).unwrap_or(i64::MAX);
-        let latest = step.time_for_ages.millis().saturating_sub(retention);
+        let latest = batch.time_for_ages.millis().saturating_sub(retention);
         // The last member that left has changed its group.
         let old =
             self.groups.iter().filter(|(_, group)| group.member_count() == 0 && group.changed_at.millis() <= latest);
         let old: Vec<_> = old.map(|(id, _)| id.clone()).collect();
         for group in old {
-            if self.delete_group(step, &group).is_ok() {
+            if self.delete_group(batch, &group).is_ok() {
                 tracing::info!(%group, "the group had no members for offsets.retention.minutes and is deleted");
             }
         }
 
         let image = Arc::clone(&self.image);
-        let wall = step.wall;
+        let wall = batch.wall;
         for group in self.groups.keys().cloned().collect::<Vec<_>>() {
-            self.complete_offsets(step, &group);
-            let expired = self.change(&group, step, |change| {
+            self.complete_offsets(batch, &group);
+            let expired = self.change(&group, batch, |change| {
                 change.forget_awaited(|_, since| since.millis() <= latest);
                 change.follow_members(&image, wall);
                 change.expire_dropped(Timestamp::from_millis(latest))
@@ -278,7 +278,7 @@ impl GroupCoordinator {
     ///
     /// # Errors
     /// [`CommitError::GroupNotFound`], [`CommitError::TopicInUse`], [`TransactionError::Conflict`].
-    pub fn delete_offsets(&mut self, step: &mut Step, id: &GroupId, topic: &TopicName) -> Result<(), Error> {
+    pub fn delete_offsets(&mut self, batch: &mut CallBatch, id: &GroupId, topic: &TopicName) -> Result<(), Error> {
         let Some(group) = self.groups.get(id) else { return Err(CommitError::GroupNotFound(id.clone()).into()) };
         if self.image.topic(topic.as_str()).is_some_and(|topic| group.topics_in_use(&self.image).contains(&topic.id)) {
             return Err(CommitError::TopicInUse(topic.clone()).into());
@@ -287,7 +287,7 @@ impl GroupCoordinator {
             return Err(TransactionError::Conflict.into());
         }
 
-        self.change(id, step, |change| {
+        self.change(id, batch, |change| {
             change.forget_awaited(|awaited, _| awaited.matcher()(topic));
             change.delete_offsets(topic, |_| true);
         });
@@ -295,16 +295,16 @@ impl GroupCoordinator {
     }
 
     /// Whether a member has left, but its partitions are kept for it.
-    pub fn is_held(&self, group: &GroupId, member: &MemberId) -> bool {
+    pub fn is_away(&self, group: &GroupId, member: &MemberId) -> bool {
         let ownership = self.groups.get(group).and_then(|group| group.ownerships.get(member));
-        ownership.is_some_and(Ownership::is_held)
+        ownership.is_some_and(Ownership::is_away)
     }
 
     /// Deletes a group without members, with its offsets.
     ///
     /// # Errors
     /// [`CommitError::GroupNotFound`], [`CommitError::GroupNotEmpty`], [`TransactionError::Conflict`].
-    pub fn delete_group(&mut self, step: &mut Step, id: &GroupId) -> Result<(), Error> {
+    pub fn delete_group(&mut self, batch: &mut CallBatch, id: &GroupId) -> Result<(), Error> {
         let Some(group) = self.groups.get(id) else { return Err(CommitError::GroupNotFound(id.clone()).into()) };
         if group.member_count() > 0 {
             return Err(CommitError::GroupNotEmpty { members: group.member_count() }.into());
@@ -313,7 +313,7 @@ impl GroupCoordinator {
             return Err(TransactionError::Conflict.into());
         }
 
-        self.change(id, step, |change| {
+        self.change(id, batch, |change| {
             for topic in change.group.topics_with_offsets() {
                 change.delete_offsets(&topic, |_| true);
             }

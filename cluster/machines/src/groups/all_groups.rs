@@ -1,4 +1,4 @@
-//! All groups of one partition of `__consumer_offsets`, and the time limits of their members. No I/O: [`Step`] has the
+//! All groups of one partition of `__consumer_offsets`, and the time limits of their members. No I/O: [`CallBatch`] has the
 //! time and collects the records to write.
 
 use std::collections::{BTreeMap, HashMap};
@@ -12,7 +12,7 @@ use tidegate_types::{GroupId, MemberId, Timestamp, TopicId, TopicName};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::barrier::{Waiting, millis};
+use super::barrier::{PendingReplies, millis};
 use super::cursor::CursorPosition;
 use super::log_record::{GroupRecord, LogEntry};
 use super::member_state::{MemberState, MemberTimeout, OwnedPartition, Position, ResumeAt};
@@ -20,13 +20,13 @@ use super::membership::{GroupChange, MemberEpoch};
 use super::state::{Group, GroupSubscription, Ownership, has, partitions};
 use crate::coordinator::{Producers, StateLimit};
 
-pub(super) type Step = crate::coordinator::Step<LogEntry>;
+pub(super) type CallBatch = crate::coordinator::CallBatch<LogEntry>;
 
 /// The estimated bytes of a coordinator's groups. One user gets only an eighth, because a node can have all 50
 /// coordinators.
 pub type GroupMemory = StateLimit<{ 256 << 20 }, { 32 << 20 }>;
 
-/// The groups, as if all records of the current [`Step`] were written.
+/// The groups, as if all records of the current [`CallBatch`] were written.
 #[derive(Debug, Default)]
 pub struct GroupCoordinator {
     pub(super) groups: BTreeMap<GroupId, Group>,
@@ -41,7 +41,7 @@ pub struct GroupCoordinator {
     next_cleaning: Option<Instant>,
     /// No time limit of a barrier ends before this time.
     pub(super) next_barrier_check: Option<Instant>,
-    pub(super) waiting: Waiting,
+    pub(super) waiting: PendingReplies,
     /// The credentials that members have last presented to this coordinator. A revocation removes its members.
     pub(super) credentials: BTreeMap<(GroupId, MemberId), Credential>,
 }
@@ -89,13 +89,13 @@ impl GroupCoordinator {
     }
 
     /// Ends a replay. The time limit of each member begins anew.
-    pub fn begin(&mut self, image: Arc<MetadataImage>, step: &mut Step) {
+    pub fn begin(&mut self, image: Arc<MetadataImage>, batch: &mut CallBatch) {
         self.groups.retain(|_, group| !group.is_deleted());
         self.groups.values().for_each(|group| self.memory.add(group.principal.as_ref(), group.bytes()));
-        self.next_cleaning = Some(step.now);
-        self.begin_barriers(step);
-        self.begin_sessions(step.now);
-        self.refresh(image, step);
+        self.next_cleaning = Some(batch.now);
+        self.begin_barriers(batch);
+        self.begin_sessions(batch.now);
+        self.refresh(image, batch);
     }
 
     fn begin_sessions(&mut self, now: Instant) {
@@ -115,22 +115,22 @@ impl GroupCoordinator {
     }
 
     /// Takes a new image of the topics: groups get new partitions, and offsets of deleted topics are removed.
-    pub fn refresh(&mut self, image: Arc<MetadataImage>, step: &mut Step) {
+    pub fn refresh(&mut self, image: Arc<MetadataImage>, batch: &mut CallBatch) {
         let old = std::mem::replace(&mut self.image, image);
         if !self.image.accounts.revision.is(&old.accounts.revision) {
-            self.remove_revoked(step);
+            self.remove_revoked(batch);
         }
         if self.image.has_topics_of(&old) {
             return;
         }
         self.names = self.image.topics.values().map(|topic| (topic.id, topic.name.clone())).collect();
-        let wall = step.wall;
+        let wall = batch.wall;
         let image = Arc::clone(&self.image);
         let is_new = |topic: &&Topic| old.topic(topic.name.as_str()).is_none_or(|before| before.id != topic.id);
         let new: Vec<_> = image.topics.values().map(Arc::as_ref).filter(is_new).collect();
 
         for id in self.groups.keys().cloned().collect::<Vec<_>>() {
-            self.change(&id, step, |change| {
+            self.change(&id, batch, |change| {
                 change.drop_deleted_topics(&image, wall);
                 change.begin_awaited(&new, wall);
                 if !change.group.subscriptions.is_empty() {
@@ -138,43 +138,43 @@ impl GroupCoordinator {
                     change.follow_members(&image, wall);
                 }
             });
-            self.complete_offsets(step, &id);
+            self.complete_offsets(batch, &id);
         }
     }
 
     /// Removes the members that were silent for too long, and the groups and offsets that were not used for too long.
-    pub fn expire(&mut self, step: &mut Step) {
-        self.expire_members(step);
-        self.expire_barriers(step);
-        if self.next_cleaning.is_some_and(|at| at <= step.now) {
-            self.remove_revoked(step);
-            self.expire_groups(step);
-            self.next_cleaning = Some(step.now + CLEANING_INTERVAL);
+    pub fn expire(&mut self, batch: &mut CallBatch) {
+        self.expire_members(batch);
+        self.expire_barriers(batch);
+        if self.next_cleaning.is_some_and(|at| at <= batch.now) {
+            self.remove_revoked(batch);
+            self.expire_groups(batch);
+            self.next_cleaning = Some(batch.now + CLEANING_INTERVAL);
         }
     }
 
-    fn expire_members(&mut self, step: &mut Step) {
-        let Some(check) = self.next_check.filter(|at| *at <= step.now) else { return };
-        if step.now - check > STALL {
+    fn expire_members(&mut self, batch: &mut CallBatch) {
+        let Some(check) = self.next_check.filter(|at| *at <= batch.now) else { return };
+        if batch.now - check > STALL {
             for ((group, member), session) in &mut self.sessions {
                 let subscription = self.groups.get(group).and_then(|group| group.subscriptions.get(member));
                 session.rebalance = None;
                 session.deadline =
-                    session.deadline.max(step.now + subscription.map_or(Duration::ZERO, session_timeout));
+                    session.deadline.max(batch.now + subscription.map_or(Duration::ZERO, session_timeout));
             }
-            self.next_check = Some(step.now + CHECK_INTERVAL);
+            self.next_check = Some(batch.now + CHECK_INTERVAL);
             return;
         }
-        let late = self.sessions.iter().filter(|(_, session)| session.deadline <= step.now);
+        let late = self.sessions.iter().filter(|(_, session)| session.deadline <= batch.now);
         let late: Vec<_> = late.map(|(key, _)| key.clone()).collect();
         for (group, member) in late {
             tracing::info!(%group, %member, "a member was silent for too long and leaves its group");
-            self.leave(step, &group, &member);
+            self.leave(batch, &group, &member);
         }
-        self.note_idle_members(step);
+        self.note_idle_members(batch);
         let earliest =
             self.sessions.values().flat_map(|session| session.idle_at.into_iter().chain([session.deadline])).min();
-        self.next_check = earliest.map(|at| at.max(step.now + CHECK_INTERVAL));
+        self.next_check = earliest.map(|at| at.max(batch.now + CHECK_INTERVAL));
     }
 
     /// When [`GroupCoordinator::expire`] has to be called next.
@@ -189,25 +189,25 @@ impl GroupCoordinator {
     /// As [`GroupChange::join`] and [`GroupChange::resubscribe`].
     pub fn join(
         &mut self,
-        step: &mut Step,
+        batch: &mut CallBatch,
         (group, member): (&GroupId, &MemberId),
         presented: Option<MemberEpoch>,
         subscription: &GroupSubscription,
         starts: &[(Position, TopicName)],
     ) -> Result<MemberState, MemberError> {
         if presented.is_none() && self.groups.get(group).is_some_and(|group| group.has_joined(member, subscription)) {
-            return self.member_state(step.now, group, member, Vec::new());
+            return self.member_state(batch.now, group, member, Vec::new());
         }
 
         // Kafka's members have no offset before their first commit. A start could lie after the records that they read.
         let in_use = self.groups.get(group).map(|group| group.topics_in_use(&self.image)).unwrap_or_default();
         if presented.is_none() {
-            self.end_barrier(step, group)?;
+            self.end_barrier(batch, group)?;
         }
 
         let image = Arc::clone(&self.image);
-        let wall = step.wall;
-        self.change(group, step, |change| {
+        let wall = batch.wall;
+        self.change(group, batch, |change| {
             match presented {
                 Some(presented) => change.resubscribe(member, presented, subscription.clone(), &image)?,
                 None => change.join(member, subscription.clone(), &image)?,
@@ -220,11 +220,11 @@ impl GroupCoordinator {
         })?;
         if presented.is_none() {
             // A waiting poll of another client with this name ends, before it returns records.
-            self.sessions.insert((group.clone(), member.clone()), MemberSession::begin(step.now, subscription));
-            self.set_idle(step, group, member, true);
+            self.sessions.insert((group.clone(), member.clone()), MemberSession::begin(batch.now, subscription));
+            self.set_idle(batch, group, member, true);
         }
-        self.set_timeout(step, group, member, MemberTimeout::Session { wait: Duration::ZERO });
-        self.member_state(step.now, group, member, Vec::new())
+        self.set_timeout(batch, group, member, MemberTimeout::Session { wait: Duration::ZERO });
+        self.member_state(batch.now, group, member, Vec::new())
     }
 
     /// Handles a heartbeat or a poll. Positions that the member acknowledges are committed first.
@@ -233,7 +233,7 @@ impl GroupCoordinator {
     /// [`MemberError::Unknown`], [`MemberError::Fenced`]. Nothing was committed.
     pub fn call(
         &mut self,
-        step: &mut Step,
+        batch: &mut CallBatch,
         (group, member): (&GroupId, &MemberId),
         presented: MemberEpoch,
         (acknowledged, resume_at): (&[Position], ResumeAt<'_>),
@@ -252,20 +252,20 @@ impl GroupCoordinator {
                 None => rejected.push(*position),
             }
         }
-        let wall = step.wall;
-        self.change(group, step, |change| {
+        let wall = batch.wall;
+        self.change(group, batch, |change| {
             change.group.check(member, presented)?;
             for (topic, position) in accepted {
                 change.acknowledge(&topic, position, resume_at, wall);
             }
             change.call(member, presented)
         })?;
-        self.set_timeout(step, group, member, MemberTimeout::Session { wait });
+        self.set_timeout(batch, group, member, MemberTimeout::Session { wait });
         if let Some(session) = self.sessions.get_mut(&(group.clone(), member.clone())) {
             session.call += 1;
             session.seen = session.news.subscribe();
         }
-        self.member_state(step.now, group, member, rejected)
+        self.member_state(batch.now, group, member, rejected)
     }
 
     /// Sets how long a member may be silent after the answer to a call. Has no effect if the member has called again
@@ -275,7 +275,7 @@ impl GroupCoordinator {
     /// [`MemberError::Unknown`] if the member has left since the call, or another client has its name.
     pub(crate) fn end_call(
         &mut self,
-        step: &mut Step,
+        batch: &mut CallBatch,
         group: &GroupId,
         member: &MemberId,
         call: u64,
@@ -286,11 +286,11 @@ impl GroupCoordinator {
             .get(&(group.clone(), member.clone()))
             .filter(|session| session.is_inherited || session.call >= call);
         let session =
-            session.filter(|_| !self.is_held(group, member)).ok_or_else(|| MemberError::Unknown(member.clone()))?;
+            session.filter(|_| !self.is_away(group, member)).ok_or_else(|| MemberError::Unknown(member.clone()))?;
         // A poll that began under the previous coordinator has a number of that one.
         let is_inherited_poll = session.is_inherited && timeout == MemberTimeout::Processing;
         if session.call == call || is_inherited_poll {
-            self.set_timeout(step, group, member, timeout);
+            self.set_timeout(batch, group, member, timeout);
         }
         Ok(())
     }
@@ -306,7 +306,7 @@ impl GroupCoordinator {
     }
 
     /// Sets how long a member may be silent from now on.
-    fn set_timeout(&mut self, step: &mut Step, group: &GroupId, member: &MemberId, timeout: MemberTimeout) {
+    fn set_timeout(&mut self, batch: &mut CallBatch, group: &GroupId, member: &MemberId, timeout: MemberTimeout) {
         let Some(subscription) = self.groups.get(group).and_then(|group| group.subscriptions.get(member)) else {
             return;
         };
@@ -315,11 +315,11 @@ impl GroupCoordinator {
             MemberTimeout::Processing => millis(subscription.max_poll_interval_ms),
         };
         if let Some(session) = self.sessions.get_mut(&(group.clone(), member.clone())) {
-            session.deadline = step.now + allowed;
+            session.deadline = batch.now + allowed;
             session.is_inherited = false;
             self.next_check = Some(self.next_check.map_or(session.deadline, |at| at.min(session.deadline)));
         }
-        self.note_timeout(step, group, member, timeout);
+        self.note_timeout(batch, group, member, timeout);
     }
 
     /// Begins or renews the session of a Kafka client. If it `must_act`, it has its rebalance timeout for that.
@@ -342,13 +342,13 @@ impl GroupCoordinator {
     }
 
     /// Ends a member, but keeps its share of the partitions for its session timeout. Returns whether it was there.
-    pub fn hold(&mut self, step: &mut Step, group: &GroupId, member: &MemberId) -> bool {
-        let is_known = self.groups.contains_key(group) && self.change(group, step, |change| change.hold(member));
+    pub fn mark_away(&mut self, batch: &mut CallBatch, group: &GroupId, member: &MemberId) -> bool {
+        let is_known = self.groups.contains_key(group) && self.change(group, batch, |change| change.mark_away(member));
         if let Some(session) = self.sessions.get_mut(&(group.clone(), member.clone())) {
             // Ends the waiting requests of the member.
             session.news = watch::Sender::new(());
         }
-        self.set_timeout(step, group, member, MemberTimeout::Session { wait: Duration::ZERO });
+        self.set_timeout(batch, group, member, MemberTimeout::Session { wait: Duration::ZERO });
         is_known
     }
 
@@ -359,22 +359,22 @@ impl GroupCoordinator {
     /// [`MemberError::InconsistentAssignor`].
     pub(crate) fn take_over(
         &mut self,
-        step: &mut Step,
+        batch: &mut CallBatch,
         (group, member): (&GroupId, &MemberId),
         to: &GroupSubscription,
     ) -> Result<(), MemberError> {
-        self.change(group, step, |change| change.take_over(member, to))
+        self.change(group, batch, |change| change.take_over(member, to))
     }
 
     /// Removes a member. Returns whether it was there.
-    pub fn leave(&mut self, step: &mut Step, group: &GroupId, member: &MemberId) -> bool {
+    pub fn leave(&mut self, batch: &mut CallBatch, group: &GroupId, member: &MemberId) -> bool {
         self.sessions.remove(&(group.clone(), member.clone()));
         if !self.groups.contains_key(group) {
             return false;
         }
         let image = Arc::clone(&self.image);
-        let wall = step.wall;
-        let has_left = self.change(group, step, |change| {
+        let wall = batch.wall;
+        let has_left = self.change(group, batch, |change| {
             change.await_topics_of(member, &image, wall);
             let has_left = change.leave(member, &image);
             // An HTTP member may get its first partition from one of Kafka's clients.
@@ -382,16 +382,16 @@ impl GroupCoordinator {
             has_left
         });
         if has_left {
-            self.return_to_barrier(step, group);
+            self.return_to_barrier(batch, group);
         }
-        has_left || self.leave_barrier(step, group, member)
+        has_left || self.leave_barrier(batch, group, member)
     }
 
     /// Changes a group, and wakes the members that have news of it.
     pub(super) fn change<T>(
         &mut self,
         id: &GroupId,
-        step: &mut Step,
+        batch: &mut CallBatch,
         change: impl FnOnce(&mut GroupChange<'_>) -> T,
     ) -> T {
         let mut records = Vec::new();
@@ -405,7 +405,7 @@ impl GroupCoordinator {
         }
 
         for record in &records {
-            group.note_time(record, step.wall);
+            group.note_time(record, batch.wall);
             if let GroupRecord::Subscription { member, value: None } = record {
                 self.sessions.remove(&(id.clone(), member.clone()));
             }
@@ -417,7 +417,7 @@ impl GroupCoordinator {
         if records.iter().any(|record| !matches!(record, GroupRecord::Offset { .. })) {
             self.wake_members(id);
         }
-        step.records.extend(records.into_iter().map(|record| LogEntry::Plain(id.clone(), record)));
+        batch.records.extend(records.into_iter().map(|record| LogEntry::Plain(id.clone(), record)));
         result
     }
 
@@ -476,40 +476,40 @@ impl GroupCoordinator {
     fn may_be_processing(&self, group: &GroupId, member: &MemberId) -> bool {
         let group = self.groups.get(group).filter(|group| group.is_http(member));
         let ownership = group.and_then(|group| group.ownerships.get(member));
-        ownership.is_some_and(|ownership| !ownership.is_idle && !ownership.is_held())
+        ownership.is_some_and(|ownership| !ownership.is_idle && !ownership.is_away())
     }
 
     /// Writes at once that a member has got records. That it has none is written after [`IDLE_AFTER`].
-    fn note_timeout(&mut self, step: &mut Step, group: &GroupId, member: &MemberId, timeout: MemberTimeout) {
+    fn note_timeout(&mut self, batch: &mut CallBatch, group: &GroupId, member: &MemberId, timeout: MemberTimeout) {
         let may_be_processing = self.may_be_processing(group, member);
         let Some(session) = self.sessions.get_mut(&(group.clone(), member.clone())) else { return };
 
         if timeout == MemberTimeout::Processing {
             session.idle_at = None;
-            self.set_idle(step, group, member, false);
+            self.set_idle(batch, group, member, false);
         } else if may_be_processing {
-            let idle_at = *session.idle_at.get_or_insert(step.now + IDLE_AFTER);
+            let idle_at = *session.idle_at.get_or_insert(batch.now + IDLE_AFTER);
             self.next_check = Some(self.next_check.map_or(idle_at, |at| at.min(idle_at)));
         }
     }
 
     /// Writes which members have become idle.
-    fn note_idle_members(&mut self, step: &mut Step) {
+    fn note_idle_members(&mut self, batch: &mut CallBatch) {
         let mut idle = Vec::new();
         for (names, session) in &mut self.sessions {
-            if session.idle_at.take_if(|at| *at <= step.now).is_some() {
+            if session.idle_at.take_if(|at| *at <= batch.now).is_some() {
                 idle.push(names.clone());
             }
         }
 
         for (group, member) in idle {
-            self.set_idle(step, &group, &member, true);
+            self.set_idle(batch, &group, &member, true);
         }
     }
 
     /// No partition moves, so this does without [`GroupCoordinator::change`], which would look at all members of the
     /// group.
-    fn set_idle(&mut self, step: &mut Step, id: &GroupId, member: &MemberId, is_idle: bool) {
+    fn set_idle(&mut self, batch: &mut CallBatch, id: &GroupId, member: &MemberId, is_idle: bool) {
         let Some(group) = self.groups.get_mut(id) else { return };
         let Some(ownership) = group.ownerships.get(member).filter(|ownership| ownership.is_idle != is_idle) else {
             return;
@@ -518,7 +518,7 @@ impl GroupCoordinator {
         let record =
             GroupRecord::Ownership { member: member.clone(), value: Some(Ownership { is_idle, ..ownership.clone() }) };
         group.apply(&record);
-        group.note_time(&record, step.wall);
-        step.records.push(LogEntry::Plain(id.clone(), record));
+        group.note_time(&record, batch.wall);
+        batch.records.push(LogEntry::Plain(id.clone(), record));
     }
 }

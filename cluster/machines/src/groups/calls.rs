@@ -7,13 +7,13 @@ use serde::{Deserialize, Serialize};
 use tidegate_model::error::{Error, MemberError};
 use tidegate_model::log_state::{LogStates, PartitionRef};
 use tidegate_model::marker::Marker;
-use tidegate_model::passes::TransactionPass;
 use tidegate_model::security::Credential;
 use tidegate_model::security::principal::Principal;
+use tidegate_model::verification::VerificationGuard;
 use tidegate_types::{GroupId, MemberId, Offset, PartitionIndex, ProducerEpoch, TopicId, TopicName, TopicPartition};
 
 use super::admin::{GroupDescription, GroupSummary, OffsetCommit};
-use super::all_groups::{GroupCoordinator, Step};
+use super::all_groups::{CallBatch, GroupCoordinator};
 use super::cursor::CursorPosition;
 use super::kafka_calls::{KafkaCall, KafkaGroup, KafkaReply};
 use super::kafka_offsets::{FetchedOffset, OffsetsCall};
@@ -70,7 +70,7 @@ pub enum GroupCall {
         group: GroupId,
         member: MemberId,
         progress: Option<Progress>,
-        holds: bool,
+        keeps_partitions: bool,
     },
     Commit {
         group: GroupId,
@@ -92,7 +92,7 @@ pub enum GroupCall {
         marker: Marker,
     },
     /// Revokes the passes of a producer.
-    Seal {
+    RevokeGuards {
         producer: ProducerEpoch,
     },
     Describe {
@@ -145,7 +145,7 @@ pub enum GroupReply {
     /// Whether this marker has ended a transaction. If not, nothing proves that the coordinator still leads.
     TransactionEnded(bool),
     /// The first offset of the producer's open transaction.
-    Sealed(Option<Offset>),
+    GuardsRevoked(Option<Offset>),
     Described(Option<GroupDescription>),
     Listed(Vec<GroupSummary>),
     OffsetsByTopic(OffsetsByTopic),
@@ -155,7 +155,7 @@ pub enum GroupReply {
     #[serde(skip)]
     ListedForKafka(Vec<KafkaGroup>),
     #[serde(skip)]
-    Pass(TransactionPass),
+    Guard(VerificationGuard),
     #[serde(skip)]
     Fetched(Vec<(TopicPartition, FetchedOffset)>),
     /// The partitions whose offsets were not deleted.
@@ -165,37 +165,41 @@ pub enum GroupReply {
 
 impl GroupCoordinator {
     /// Decides a call. [`GroupCall::News`] is answered at once.
-    pub(super) fn decide(&mut self, step: &mut Step, call: GroupCall) -> Result<GroupReply, Error> {
+    pub(super) fn decide(&mut self, batch: &mut CallBatch, call: GroupCall) -> Result<GroupReply, Error> {
         Ok(match call {
             GroupCall::Prepare { group, .. } => GroupReply::Prepared(self.known_topics(&group)),
             GroupCall::Join { group, member, presented, subscription, starts, takes_over, caller, credential } => {
                 let offsets = starts.iter().map(|(start, topic)| (topic, start.partition, "")).collect();
                 let addition = Addition { caller, member: Some((&member, &subscription)), offsets };
-                self.with_room(step, &group, &addition, |groups, step| {
+                self.with_room(batch, &group, &addition, |groups, batch| {
                     if takes_over && presented.is_none() {
-                        groups.take_over(step, (&group, &member), &subscription)?;
+                        groups.take_over(batch, (&group, &member), &subscription)?;
                     }
-                    let state = groups.join(step, (&group, &member), presented, &subscription, &starts)?;
+                    let state = groups.join(batch, (&group, &member), presented, &subscription, &starts)?;
                     groups.note_credential(&group, member.clone(), credential.map(|it| *it));
                     Ok(GroupReply::Member(state.into()))
                 })?
             }
             GroupCall::Call { group, member, progress, wait } => {
-                GroupReply::Member(self.progress(step, (&group, &member), &progress, wait)?.into())
+                GroupReply::Member(self.progress(batch, (&group, &member), &progress, wait)?.into())
             }
             GroupCall::News { .. } => GroupReply::Done,
             GroupCall::EndCall { group, member, call, timeout } => {
-                self.end_call(step, &group, &member, call, timeout)?;
+                self.end_call(batch, &group, &member, call, timeout)?;
                 GroupReply::Done
             }
-            GroupCall::Leave { group, member, progress, holds } => {
+            GroupCall::Leave { group, member, progress, keeps_partitions } => {
                 // A member that is fenced has nothing to commit, and another client may go on under its name.
-                let is_fenced =
-                    progress.is_some_and(|last| self.progress(step, (&group, &member), &last, Duration::ZERO).is_err());
-                let may_leave = !is_fenced || self.is_held(&group, &member);
+                let is_fenced = progress
+                    .is_some_and(|last| self.progress(batch, (&group, &member), &last, Duration::ZERO).is_err());
+                let may_leave = !is_fenced || self.is_away(&group, &member);
                 GroupReply::Left(
                     may_leave
-                        && if holds { self.hold(step, &group, &member) } else { self.leave(step, &group, &member) },
+                        && if keeps_partitions {
+                            self.mark_away(batch, &group, &member)
+                        } else {
+                            self.leave(batch, &group, &member)
+                        },
                 )
             }
             GroupCall::Commit { group, member, mut commits, caller } => {
@@ -204,25 +208,25 @@ impl GroupCoordinator {
                     .iter()
                     .map(|(_, it)| (&it.partition.topic, it.partition.partition, it.metadata.as_str()))
                     .collect();
-                self.with_room(step, &group, &Addition { caller, member: None, offsets }, |groups, step| {
-                    groups.commit_offsets(step, (&group, member.as_ref()), &commits)?;
+                self.with_room(batch, &group, &Addition { caller, member: None, offsets }, |groups, batch| {
+                    groups.commit_offsets(batch, (&group, member.as_ref()), &commits)?;
                     Ok(GroupReply::Done)
                 })?
             }
             GroupCall::WriteOffsets { group, producer, number, offsets } => {
-                self.write_offsets(step, &group, producer, number, &offsets).map(|()| GroupReply::Done)?
+                self.write_offsets(batch, &group, producer, number, &offsets).map(|()| GroupReply::Done)?
             }
-            GroupCall::EndTransaction { marker } => GroupReply::TransactionEnded(self.end_transaction(step, marker)),
-            GroupCall::Seal { producer } => GroupReply::Sealed(self.producers.seal(producer)?),
-            GroupCall::KafkaOffsets { group, call } => self.decide_offsets(step, &group, call)?,
+            GroupCall::EndTransaction { marker } => GroupReply::TransactionEnded(self.end_transaction(batch, marker)),
+            GroupCall::RevokeGuards { producer } => GroupReply::GuardsRevoked(self.producers.revoke_guards(producer)?),
+            GroupCall::KafkaOffsets { group, call } => self.decide_offsets(batch, &group, call)?,
             GroupCall::Describe { group } => GroupReply::Described(self.describe(&group)),
-            GroupCall::Delete { group } => self.delete_group(step, &group).map(|()| GroupReply::Done)?,
+            GroupCall::Delete { group } => self.delete_group(batch, &group).map(|()| GroupReply::Done)?,
             GroupCall::DeleteOffsets { group, topic } => {
-                self.delete_offsets(step, &group, &topic).map(|()| GroupReply::Done)?
+                self.delete_offsets(batch, &group, &topic).map(|()| GroupReply::Done)?
             }
             GroupCall::Kafka { group, call, caller, credential } => {
                 let member = call.member();
-                let reply = self.decide_kafka(step, &group, *call, caller)?;
+                let reply = self.decide_kafka(batch, &group, *call, caller)?;
                 if let Some(member) = member {
                     self.note_credential(&group, member, credential);
                 }
@@ -234,20 +238,25 @@ impl GroupCoordinator {
         })
     }
 
-    fn decide_offsets(&mut self, step: &mut Step, group: &GroupId, call: OffsetsCall) -> Result<GroupReply, Error> {
+    fn decide_offsets(
+        &mut self,
+        batch: &mut CallBatch,
+        group: &GroupId,
+        call: OffsetsCall,
+    ) -> Result<GroupReply, Error> {
         match call {
-            OffsetsCall::Pass(client) => Ok(GroupReply::Pass(self.producers.pass(&client))),
-            OffsetsCall::Commit(commit) => self.commit_for_kafka(step, group, commit).map(|()| GroupReply::Done),
+            OffsetsCall::Guard(client) => Ok(GroupReply::Guard(self.producers.guard(&client))),
+            OffsetsCall::Commit(commit) => self.commit_for_kafka(batch, group, commit).map(|()| GroupReply::Done),
             OffsetsCall::Fetch { member, partitions } => {
                 self.fetch_for_kafka(group, &member, partitions).map(GroupReply::Fetched)
             }
-            OffsetsCall::Delete(partitions) => self.delete_for_kafka(step, group, partitions).map(GroupReply::InUse),
+            OffsetsCall::Delete(partitions) => self.delete_for_kafka(batch, group, partitions).map(GroupReply::InUse),
         }
     }
 
     fn progress(
         &mut self,
-        step: &mut Step,
+        batch: &mut CallBatch,
         ids: (&GroupId, &MemberId),
         progress: &Progress,
         wait: Duration,
@@ -255,6 +264,6 @@ impl GroupCoordinator {
         let resume_at = |topic: &TopicName, partition: PartitionIndex, at: CursorPosition| {
             progress.logs.resume_at(topic, partition, at.next_offset, at.leader_epoch)
         };
-        self.call(step, ids, progress.presented, (&progress.acknowledged, &resume_at), wait)
+        self.call(batch, ids, progress.presented, (&progress.acknowledged, &resume_at), wait)
     }
 }

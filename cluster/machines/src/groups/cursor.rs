@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use tidegate_model::cursor::{LogPosition, number, put, put_floor, seal, take, take_floor, unseal};
+use tidegate_model::cursor::{LogPosition, add_checksum, number, put, put_horizon, strip_checksum, take, take_horizon};
 use tidegate_model::error::InvalidCursor;
 use tidegate_types::{GroupId, LeaderEpoch, MemberId, Offset, PartitionIndex, TopicId};
 use uuid::Uuid;
@@ -16,7 +16,7 @@ use super::state::CommittedOffset;
 
 const VERSION: u8 = 1;
 /// The first byte of a cursor that has a tombstone floor for each partition.
-const VERSION_WITH_FLOORS: u8 = 3;
+const VERSION_WITH_HORIZONS: u8 = 3;
 /// The first byte of a cursor that also has origins.
 const VERSION_WITH_ORIGINS: u8 = 5;
 
@@ -26,14 +26,14 @@ pub struct CursorPosition {
     pub next_offset: Offset,
     /// The leader epoch in which the offset was read.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// As [`LogPosition::tombstone_floor`]. Only a cursor has it.
+    /// As [`LogPosition::tombstone_horizon`]. Only a cursor has it.
     #[serde(skip)]
-    pub tombstone_floor: Offset,
+    pub tombstone_horizon: Offset,
 }
 
 impl CursorPosition {
     pub const fn new(next_offset: Offset, leader_epoch: Option<LeaderEpoch>) -> Self {
-        Self { next_offset, leader_epoch, tombstone_floor: Offset::ZERO }
+        Self { next_offset, leader_epoch, tombstone_horizon: Offset::ZERO }
     }
 }
 
@@ -63,7 +63,7 @@ impl GroupCursor {
                 CursorPosition {
                     next_offset: at.next_offset,
                     leader_epoch: Some(at.epoch),
-                    tombstone_floor: at.tombstone_floor,
+                    tombstone_horizon: at.tombstone_horizon,
                 },
             )
         };
@@ -95,10 +95,10 @@ impl GroupCursor {
 
     /// The bytes of the cursor.
     pub fn encode(&self, group: &GroupId, member: &MemberId) -> Vec<u8> {
-        let has_floors = self.positions.values().any(|at| at.tombstone_floor > at.next_offset);
-        let version = match (self.origins.is_empty(), has_floors) {
+        let has_horizons = self.positions.values().any(|at| at.tombstone_horizon > at.next_offset);
+        let version = match (self.origins.is_empty(), has_horizons) {
             (true, false) => VERSION,
-            (true, true) => VERSION_WITH_FLOORS,
+            (true, true) => VERSION_WITH_HORIZONS,
             (false, _) => VERSION_WITH_ORIGINS,
         };
         let mut bytes = vec![version];
@@ -118,13 +118,13 @@ impl GroupCursor {
             put(&mut bytes, position.next_offset.get());
             put(&mut bytes, position.leader_epoch.map_or(0, |epoch| u64::from(epoch.get().unsigned_abs()) + 1));
             if version != VERSION {
-                put_floor(&mut bytes, position.tombstone_floor, position.next_offset);
+                put_horizon(&mut bytes, position.tombstone_horizon, position.next_offset);
             }
             if version == VERSION_WITH_ORIGINS {
                 put(&mut bytes, self.origins.get(&(*topic, *partition)).map_or(0, |origin| origin.get() + 1));
             }
         }
-        seal(bytes, &owner(group, member))
+        add_checksum(bytes, &owner(group, member))
     }
 
     /// Reads a cursor.
@@ -132,10 +132,10 @@ impl GroupCursor {
     /// # Errors
     /// [`InvalidCursor`].
     pub fn decode(bytes: &[u8], group: &GroupId, member: &MemberId) -> Result<Self, InvalidCursor> {
-        let fields = unseal(bytes, &owner(group, member))?;
+        let fields = strip_checksum(bytes, &owner(group, member))?;
         let (&version, mut rest) = fields
             .split_first()
-            .filter(|(version, _)| [VERSION, VERSION_WITH_FLOORS, VERSION_WITH_ORIGINS].contains(version))
+            .filter(|(version, _)| [VERSION, VERSION_WITH_HORIZONS, VERSION_WITH_ORIGINS].contains(version))
             .ok_or(InvalidCursor)?;
         let rest = &mut rest;
         let presented = MemberEpoch { epoch: number(rest)?, revocation: number(rest)? };
@@ -150,9 +150,10 @@ impl GroupCursor {
                 let next_offset = Offset::new(take(rest)?).ok_or(InvalidCursor)?;
                 let leader_epoch =
                     number::<i32>(rest)?.checked_sub(1).filter(|epoch| *epoch >= 0).map(LeaderEpoch::new);
-                let tombstone_floor = if version == VERSION { Offset::ZERO } else { take_floor(rest, next_offset)? };
+                let tombstone_horizon =
+                    if version == VERSION { Offset::ZERO } else { take_horizon(rest, next_offset)? };
                 let key = (topic, PartitionIndex::new(partition));
-                positions.insert(key, CursorPosition { next_offset, leader_epoch, tombstone_floor });
+                positions.insert(key, CursorPosition { next_offset, leader_epoch, tombstone_horizon });
                 if version == VERSION_WITH_ORIGINS
                     && let Some(origin) = take(rest)?.checked_sub(1)
                 {
@@ -209,7 +210,7 @@ mod tests {
             let (group, member) = names();
             prop_assert_eq!(GroupCursor::decode(&bytes, &group, &member), Err(InvalidCursor));
             bytes.insert(0, VERSION);
-            let bytes = seal(bytes, &owner(&group, &member));
+            let bytes = add_checksum(bytes, &owner(&group, &member));
             let _ = GroupCursor::decode(&bytes, &group, &member);
         }
     }

@@ -244,7 +244,7 @@ impl ConsumerHeartbeat {
     /// The epoch of a member that leaves.
     pub const LEAVE: i32 = -1;
     /// The epoch of a static member that will come back.
-    pub const HOLD: i32 = -2;
+    pub const STATIC_LEAVE: i32 = -2;
 
     /// Whether it has all fields of a join. Clients send those after an error.
     pub fn is_full(&self) -> bool {

@@ -2,11 +2,11 @@
 
 use tidegate_model::error::{CommitError, Error, TransactionError};
 use tidegate_model::log_state::PartitionRef;
-use tidegate_model::passes::{KafkaProducer, TransactionPass};
 use tidegate_model::security::principal::Principal;
+use tidegate_model::verification::{KafkaProducer, VerificationGuard};
 use tidegate_types::{GroupId, LeaderEpoch, Timestamp, TopicPartition};
 
-use super::all_groups::{GroupCoordinator, Step};
+use super::all_groups::{CallBatch, GroupCoordinator};
 use super::kafka_calls::KafkaMember;
 use super::owners::Addition;
 use super::state::{CommittedOffset, Group, GroupRecord, nearest_offset};
@@ -34,8 +34,8 @@ pub struct FetchedOffset {
 /// A call from the coordinator's own node.
 #[derive(Debug, Clone)]
 pub enum OffsetsCall {
-    /// Returns `Pass`.
-    Pass(KafkaProducer),
+    /// Returns `Guard`.
+    Guard(KafkaProducer),
     Commit(KafkaCommit),
     /// Returns `Fetched`; without `partitions`, for all that have an offset.
     Fetch {
@@ -51,31 +51,36 @@ pub struct KafkaCommit {
     pub member: KafkaMember,
     pub offsets: Vec<(PartitionRef, KafkaOffset)>,
     /// `None` outside of a transaction.
-    pub pass: Option<TransactionPass>,
+    pub guard: Option<VerificationGuard>,
     pub caller: Option<Principal>,
 }
 
 impl GroupCoordinator {
     /// Commits all offsets or makes them pending, or changes nothing.
-    pub(super) fn commit_for_kafka(&mut self, step: &mut Step, id: &GroupId, commit: KafkaCommit) -> Result<(), Error> {
-        let KafkaCommit { member, offsets, pass, caller } = commit;
+    pub(super) fn commit_for_kafka(
+        &mut self,
+        batch: &mut CallBatch,
+        id: &GroupId,
+        commit: KafkaCommit,
+    ) -> Result<(), Error> {
+        let KafkaCommit { member, offsets, guard, caller } = commit;
         let partitions = offsets.iter().map(|(of, _)| (of.id, of.partition));
-        self.check_kafka_commit(step.now, id, &member, pass.is_some(), partitions)?;
+        self.check_kafka_commit(batch.now, id, &member, guard.is_some(), partitions)?;
         // A topic was created or deleted just now. The client repeats its request.
         if offsets.iter().any(|(of, _)| self.name(of.id).is_none()) {
             return Err(Error::LeaderUnavailable);
         }
 
-        let records = Vec::from_iter(offsets.iter().map(|(of, offset)| record(of, offset, step.wall)));
+        let records = Vec::from_iter(offsets.iter().map(|(of, offset)| record(of, offset, batch.wall)));
         let added = offsets.iter().map(|(of, offset)| (&of.topic, of.partition, offset.metadata.as_str()));
         let addition = Addition { caller, member: None, offsets: added.collect() };
-        if let Some(pass) = pass {
-            self.producers.check_pass(&pass)?;
-            return self.make_pending(step, id, (pass.holder().producer, 0), &addition, records);
+        if let Some(guard) = guard {
+            self.producers.check_guard(&guard)?;
+            return self.make_pending(batch, id, (guard.holder().producer, 0), &addition, records);
         }
 
-        self.with_room(step, id, &addition, |groups, step| {
-            groups.change(id, step, |change| {
+        self.with_room(batch, id, &addition, |groups, batch| {
+            groups.change(id, batch, |change| {
                 if change.group.epoch.is_none() {
                     change.emit(GroupRecord::Epoch { value: Some(0), owner: None });
                 }
@@ -113,7 +118,7 @@ impl GroupCoordinator {
     /// Deletes the offsets of those partitions whose topic no member reads. Returns the others.
     pub(super) fn delete_for_kafka(
         &mut self,
-        step: &mut Step,
+        batch: &mut CallBatch,
         id: &GroupId,
         partitions: Vec<PartitionRef>,
     ) -> Result<Vec<PartitionRef>, Error> {
@@ -128,7 +133,7 @@ impl GroupCoordinator {
         }
 
         unused.retain(|of| group.committed(&of.topic, of.id, of.partition).is_some());
-        self.change(id, step, |change| {
+        self.change(id, batch, |change| {
             for of in &unused {
                 change.emit(GroupRecord::Offset { topic: of.topic.clone(), partition: of.partition, value: None });
             }
@@ -154,7 +159,7 @@ fn record(of: &PartitionRef, offset: &KafkaOffset, committed_at: Timestamp) -> G
 
 #[cfg(test)]
 mod tests {
-    use tidegate_types::{PartitionIndex, ProducerStamp, TopicId, TopicName};
+    use tidegate_types::{PartitionIndex, ProducerSequence, TopicId, TopicName};
 
     use super::*;
     use crate::coordinator::StateMachine as _;
@@ -162,16 +167,16 @@ mod tests {
 
     /// The most records of a step, each with the most metadata, would exceed the limit of their partition.
     #[test]
-    fn metadata_counts_for_the_size_of_a_step() {
+    fn metadata_counts_for_the_size_of_a_call_batch() {
         let topic = TopicName::new("t").unwrap();
         let of = PartitionRef { topic, id: TopicId::new(uuid::Uuid::nil()), partition: PartitionIndex::new(0) };
         let offset = KafkaOffset { offset: 0, leader_epoch: None, metadata: "é".repeat(100) };
         let record = record(&of, &offset, Timestamp::default());
         let group = GroupId::new("g").unwrap();
-        let stamp = ProducerStamp { id: 1, epoch: 0, sequence: 0 };
+        let producer_sequence = ProducerSequence { id: 1, epoch: 0, sequence: 0 };
 
         let plain = LogEntry::Plain(group.clone(), record.clone());
-        let pending = LogEntry::Pending { stamp, number: 0, group, record };
+        let pending = LogEntry::Pending { producer_sequence, number: 0, group, record };
         assert_eq!([&plain, &pending].map(GroupCoordinator::large_bytes), [200; 2]);
     }
 }

@@ -7,7 +7,7 @@ use tidegate_model::metadata::image::MetadataImage;
 use tidegate_types::{BatchHeader, Offset, Outcome, ProducerEpoch, Record};
 use tokio::time::Instant;
 
-use super::all_groups::{GroupCoordinator, Step};
+use super::all_groups::{CallBatch, GroupCoordinator};
 use super::calls::{GroupCall, GroupReply};
 use super::log_record::{self, GroupRecord, LogEntry};
 use crate::coordinator::wire::WireError;
@@ -56,7 +56,7 @@ impl StateMachine for GroupCoordinator {
     fn batch_kind(entry: &LogEntry) -> BatchKind {
         match *entry {
             LogEntry::Plain(..) => BatchKind::Plain,
-            LogEntry::Pending { stamp, .. } => BatchKind::Transactional(stamp),
+            LogEntry::Pending { producer_sequence, .. } => BatchKind::Transactional(producer_sequence),
             LogEntry::Marker { marker, timestamp } => BatchKind::Marker { marker, timestamp },
         }
     }
@@ -64,8 +64,8 @@ impl StateMachine for GroupCoordinator {
     fn note_written(&mut self, entries: &[LogEntry], first: Offset) {
         let mut offset = first;
         for entry in entries {
-            if let LogEntry::Pending { stamp, .. } = *entry {
-                self.producers.note_offset(stamp.into(), offset);
+            if let LogEntry::Pending { producer_sequence, .. } = *entry {
+                self.producers.note_offset(producer_sequence.into(), offset);
             }
             offset = offset.next();
         }
@@ -100,25 +100,25 @@ impl StateMachine for GroupCoordinator {
         Ok(())
     }
 
-    fn begin(&mut self, image: Arc<MetadataImage>, step: &mut Step) {
-        Self::begin(self, image, step);
+    fn begin(&mut self, image: Arc<MetadataImage>, batch: &mut CallBatch) {
+        Self::begin(self, image, batch);
     }
 
-    fn refresh(&mut self, image: Arc<MetadataImage>, step: &mut Step) {
-        Self::refresh(self, image, step);
+    fn refresh(&mut self, image: Arc<MetadataImage>, batch: &mut CallBatch) {
+        Self::refresh(self, image, batch);
     }
 
     fn is_empty(&self) -> bool {
         self.groups.is_empty()
     }
 
-    fn answer(&mut self, call: GroupCall, step: &mut Step) -> Result<Answer<GroupReply>, Error> {
+    fn answer(&mut self, call: GroupCall, batch: &mut CallBatch) -> Result<Answer<GroupReply>, Error> {
         if let GroupCall::News { group, member, call, wait } = &call
             && let Some(change) = self.news(group.clone(), member.clone(), *call)
         {
             return Ok(Answer::After { change, at_most: *wait, reply: GroupReply::Done });
         }
-        self.decide(step, call).map(Answer::Now)
+        self.decide(batch, call).map(Answer::Now)
     }
 
     /// The only effects are the replies to requests that wait at a barrier. They need no task.
@@ -132,8 +132,8 @@ impl StateMachine for GroupCoordinator {
         !matches!(call, Leave { .. } | Commit { .. } | Delete { .. } | DeleteOffsets { .. })
     }
 
-    fn expire(&mut self, step: &mut Step) {
-        Self::expire(self, step);
+    fn expire(&mut self, batch: &mut CallBatch) {
+        Self::expire(self, batch);
     }
 
     fn next_check(&self) -> Option<Instant> {

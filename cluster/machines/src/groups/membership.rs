@@ -39,7 +39,7 @@ impl Group {
     }
 
     pub(super) fn check(&self, member: &MemberId, presented: MemberEpoch) -> Result<(), MemberError> {
-        let ownership = self.ownerships.get(member).filter(|ownership| !ownership.is_held());
+        let ownership = self.ownerships.get(member).filter(|ownership| !ownership.is_away());
         let Some(ownership) = ownership else { return Err(MemberError::Unknown(member.clone())) };
         if ownership.accepts(presented.epoch) {
             return Ok(());
@@ -137,10 +137,10 @@ impl GroupChange<'_> {
     }
 
     /// Ends a member, but keeps its share of the partitions for a member that comes back. Returns whether it was there.
-    pub(crate) fn hold(&mut self, member: &MemberId) -> bool {
+    pub(crate) fn mark_away(&mut self, member: &MemberId) -> bool {
         let Some(ownership) = self.group.ownerships.get(member) else { return false };
-        if !ownership.is_held() {
-            self.emit(GroupRecord::Ownership { member: member.clone(), value: Some(Ownership::held()) });
+        if !ownership.is_away() {
+            self.emit(GroupRecord::Ownership { member: member.clone(), value: Some(Ownership::away()) });
         }
         true
     }
@@ -153,7 +153,7 @@ impl GroupChange<'_> {
         let holder = self.instance(member, subscription).cloned();
         self.check_assignor([Some(member), holder.as_ref()], subscription)?;
         if let Some(holder) = holder {
-            self.hold(&holder);
+            self.mark_away(&holder);
         }
         Ok(())
     }
@@ -170,7 +170,7 @@ impl GroupChange<'_> {
         // In the classic protocol a static member does not say that it leaves, so the later instance wins.
         let is_classic = |subscription: &GroupSubscription| subscription.protocol == MemberProtocol::Classic;
         if let Some(member) = &before
-            && !self.group.ownerships.get(member).is_some_and(Ownership::is_held)
+            && !self.group.ownerships.get(member).is_some_and(Ownership::is_away)
             && !is_classic(subscription)
             && !self.group.subscriptions.get(member).is_some_and(is_classic)
         {
@@ -178,10 +178,10 @@ impl GroupChange<'_> {
         }
         self.check_assignor([Some(member), before.as_ref()], subscription)?;
         let Some(before) = before else { return Ok(()) };
-        let share = self.group.targets.get(&before).cloned();
+        let assigned = self.group.targets.get(&before).cloned();
         self.remove(&before);
         if !self.group.targets.contains_key(member) {
-            self.emit(GroupRecord::Target { member: member.clone(), value: share });
+            self.emit(GroupRecord::Target { member: member.clone(), value: assigned });
         }
         Ok(())
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use tidegate_model::metadata::image::{MetadataImage, Topic};
 use tidegate_types::{GroupId, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
 
-use super::all_groups::{GroupCoordinator, Step};
+use super::all_groups::{CallBatch, GroupCoordinator};
 use super::cursor::CursorPosition;
 use super::member_state::{Position, ResumeAt};
 use super::membership::GroupChange;
@@ -32,12 +32,12 @@ impl GroupCoordinator {
 
     /// Adds the offsets that a group lacks in its topics, unless its owner is at its limit. A missing offset also reads
     /// as 0.
-    pub(super) fn complete_offsets(&mut self, step: &mut Step, id: &GroupId) {
+    pub(super) fn complete_offsets(&mut self, batch: &mut CallBatch, id: &GroupId) {
         let owner = self.groups.get(id).and_then(|group| group.principal.as_ref());
         if self.memory.has_room(owner, 1, owner.is_some()) {
             let image = Arc::clone(&self.image);
-            let wall = step.wall;
-            self.change(id, step, |change| change.complete_topics(&image, wall));
+            let wall = batch.wall;
+            self.change(id, batch, |change| change.complete_topics(&image, wall));
         }
     }
 }

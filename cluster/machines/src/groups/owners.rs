@@ -7,7 +7,7 @@ use tidegate_model::error::Error;
 use tidegate_model::security::principal::Principal;
 use tidegate_types::{GroupId, MemberId, PartitionIndex, TopicName};
 
-use super::all_groups::{GroupCoordinator, Step};
+use super::all_groups::{CallBatch, GroupCoordinator};
 use super::state::{GROUP_BYTES, Group, GroupRecord, GroupSubscription, offset_bytes};
 
 /// What a call stores in a group.
@@ -67,22 +67,22 @@ impl GroupCoordinator {
     /// [`Error::Overloaded`], or that of `store`. The group keeps its owner.
     pub(super) fn with_room<T>(
         &mut self,
-        step: &mut Step,
+        batch: &mut CallBatch,
         id: &GroupId,
         addition: &Addition<'_>,
-        store: impl FnOnce(&mut Self, &mut Step) -> Result<T, Error>,
+        store: impl FnOnce(&mut Self, &mut CallBatch) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let growth = addition.growth(self.groups.get(id).unwrap_or(&Group::default()), None);
-        self.with_growth(step, id, &growth, store)
+        self.with_growth(batch, id, &growth, store)
     }
 
     /// As [`GroupCoordinator::with_room`].
     pub(super) fn with_growth<T>(
         &mut self,
-        step: &mut Step,
+        batch: &mut CallBatch,
         id: &GroupId,
         growth: &Growth,
-        store: impl FnOnce(&mut Self, &mut Step) -> Result<T, Error>,
+        store: impl FnOnce(&mut Self, &mut CallBatch) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let missing = Group::default();
         let group = self.groups.get(id).unwrap_or(&missing);
@@ -97,9 +97,9 @@ impl GroupCoordinator {
             return Err(Error::Overloaded { what });
         }
 
-        let stored = store(self, step)?;
+        let stored = store(self, batch)?;
         if is_new_owner {
-            self.change(id, step, |change| change.emit(GroupRecord::Epoch { value: change.group.epoch, owner }));
+            self.change(id, batch, |change| change.emit(GroupRecord::Epoch { value: change.group.epoch, owner }));
         }
         Ok(stored)
     }

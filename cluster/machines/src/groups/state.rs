@@ -90,16 +90,16 @@ pub struct Ownership {
 }
 
 /// Kafka's epoch of a member that will come back.
-const HELD: i32 = -2;
+const AWAY: i32 = -2;
 
 impl Ownership {
     /// The member has left and uses no partition, but its share is kept for it.
-    pub(super) fn held() -> Self {
-        Self { epoch: HELD, ..Self::default() }
+    pub(super) fn away() -> Self {
+        Self { epoch: AWAY, ..Self::default() }
     }
 
-    pub(super) fn is_held(&self) -> bool {
-        self.epoch == HELD
+    pub(super) fn is_away(&self) -> bool {
+        self.epoch == AWAY
     }
 
     /// Whether a request with this epoch comes from the client that has the partitions.
@@ -433,7 +433,7 @@ impl Group {
 
     /// Whether the member is active, and has joined with this very request.
     pub(super) fn has_joined(&self, member: &MemberId, subscription: &GroupSubscription) -> bool {
-        let is_active = self.ownerships.get(member).is_some_and(|ownership| !ownership.is_held());
+        let is_active = self.ownerships.get(member).is_some_and(|ownership| !ownership.is_away());
         is_active && subscription.join_id.is_some() && self.subscriptions.get(member) == Some(subscription)
     }
 
@@ -442,7 +442,7 @@ impl Group {
         let (Some(ownership), Some(target)) = (self.ownerships.get(member), self.targets.get(member)) else {
             return true;
         };
-        if ownership.is_held() {
+        if ownership.is_away() {
             return false;
         }
         let mut surplus = partitions(&ownership.assigned).filter(|(topic, partition)| !has(target, *topic, *partition));

@@ -13,7 +13,7 @@ use tidegate_model::security::principal::Principal;
 use tidegate_types::{GroupId, MemberId, Offset, Outcome, ProducerEpoch, Timestamp, TopicId, TopicPartition};
 
 use super::admin::OffsetCommit;
-use super::all_groups::{GroupCoordinator, Step};
+use super::all_groups::{CallBatch, GroupCoordinator};
 use super::log_record::LogEntry;
 use super::membership::MemberEpoch;
 use super::owners::Addition;
@@ -59,7 +59,7 @@ impl GroupCoordinator {
     /// [`Error::Commit`], [`Error::Transaction`], [`Error::Overloaded`].
     pub(super) fn write_offsets(
         &mut self,
-        step: &mut Step,
+        batch: &mut CallBatch,
         id: &GroupId,
         producer: ProducerEpoch,
         number: u32,
@@ -83,24 +83,24 @@ impl GroupCoordinator {
             return Ok(());
         }
 
-        let records = Vec::from_iter(commits.iter().map(|(topic_id, commit)| record(*topic_id, commit, step.wall)));
+        let records = Vec::from_iter(commits.iter().map(|(topic_id, commit)| record(*topic_id, commit, batch.wall)));
         let added = commits.iter().map(|(_, it)| (&it.partition.topic, it.partition.partition, it.metadata.as_str()));
         let addition = Addition { caller: caller.clone(), member: None, offsets: added.collect() };
-        self.make_pending(step, id, (producer, number), &addition, records)
+        self.make_pending(batch, id, (producer, number), &addition, records)
     }
 
     /// Writes checked offsets in the step of a transaction with this number, if their owner has room.
     pub(super) fn make_pending(
         &mut self,
-        step: &mut Step,
+        batch: &mut CallBatch,
         id: &GroupId,
         (producer, number): (ProducerEpoch, u32),
         addition: &Addition<'_>,
         records: Vec<GroupRecord>,
     ) -> Result<(), Error> {
         let growth = addition.growth(self.groups.get(id).unwrap_or(&Group::default()), Some(producer.id));
-        self.with_growth(step, id, &growth, |groups, step| {
-            groups.change(id, step, |change| {
+        self.with_growth(batch, id, &growth, |groups, batch| {
+            groups.change(id, batch, |change| {
                 // The owner of a new group is stored with its epoch.
                 if change.group.epoch.is_none() {
                     change.emit(GroupRecord::Epoch { value: Some(0), owner: None });
@@ -112,23 +112,23 @@ impl GroupCoordinator {
             Ok(())
         })?;
 
-        let stamp = self.producers.note_records(producer, number, Some(id), records.len(), step.wall);
-        let entry = |record| LogEntry::Pending { stamp, number, group: id.clone(), record };
-        step.records.extend(records.into_iter().map(entry));
+        let producer_sequence = self.producers.note_records(producer, number, Some(id), records.len(), batch.wall);
+        let entry = |record| LogEntry::Pending { producer_sequence, number, group: id.clone(), record };
+        batch.records.extend(records.into_iter().map(entry));
         Ok(())
     }
 
     /// Writes a marker if its transaction is open, and does what has waited for it. Returns whether it was open.
-    pub(super) fn end_transaction(&mut self, step: &mut Step, marker: Marker) -> bool {
+    pub(super) fn end_transaction(&mut self, batch: &mut CallBatch, marker: Marker) -> bool {
         let Some(open) = self.producers.end(marker) else { return false };
-        step.records.push(LogEntry::Marker { marker, timestamp: open.written_at });
+        batch.records.push(LogEntry::Marker { marker, timestamp: open.written_at });
 
         let image = Arc::clone(&self.image);
-        let wall = step.wall;
+        let wall = batch.wall;
         for id in &open.groups {
-            if self.change(id, step, |change| change.group.apply_marker(marker.producer.id, marker.outcome)) {
-                self.change(id, step, |change| change.follow_members(&image, wall));
-                self.complete_offsets(step, id);
+            if self.change(id, batch, |change| change.group.apply_marker(marker.producer.id, marker.outcome)) {
+                self.change(id, batch, |change| change.follow_members(&image, wall));
+                self.complete_offsets(batch, id);
                 self.wake_members(id);
             }
 
@@ -136,7 +136,7 @@ impl GroupCoordinator {
                 |group: &Group| group.epoch == Some(0) && group.offsets.is_empty() && group.awaited.is_empty();
             if self.groups.get(id).is_some_and(is_unused) {
                 // The transaction has created the group. It stays if another one has pending offsets there.
-                let _ = self.delete_group(step, id);
+                let _ = self.delete_group(batch, id);
             }
         }
         true

@@ -2,7 +2,7 @@
 //!
 //! The in-sync replicas and the eligible replicas had all acknowledged records. Only they are elected, unless the
 //! election is unclean. An eligible replica that has restarted is elected only by
-//! [evidence](tidegate_model::metadata::evidence).
+//! [evidence](tidegate_model::metadata::election).
 //!
 //! | election | when | leader |
 //! |---|---|---|
@@ -17,7 +17,7 @@
 use std::collections::BTreeMap;
 
 use tidegate_model::metadata::command::RequestedElection;
-use tidegate_model::metadata::evidence::{Doubt, Evidence, Floor, LogTip, Verdict};
+use tidegate_model::metadata::election::{ElectionDecision, ElectionState, EpochStart, LogEnd, LossRisk};
 use tidegate_model::metadata::image::{Node, NodeState, PartitionState};
 use tidegate_types::{LeaderEpoch, NodeId, TopicConfig, TopicPartition};
 
@@ -87,11 +87,11 @@ impl Rules<'_> {
             partition_epoch: 0,
             eligible: Vec::new(),
             moving: None,
-            evidence: Evidence::default(),
+            election: ElectionState::default(),
         };
         self.settle(&mut partition, None);
 
-        partition.evidence.is_unconfirmed &= !partition.eligible.is_empty();
+        partition.election.is_unconfirmed &= !partition.eligible.is_empty();
         PartitionState { leader_epoch: LeaderEpoch::ZERO, ..partition }
     }
 
@@ -109,37 +109,38 @@ impl Rules<'_> {
             NodeState::Stopping => has_successor || Some(node) != leader,
         });
         finish_move(partition);
-        self.tidy_evidence(partition);
+        self.prune_election_state(partition);
 
         let elected = self.choose(partition, requested);
         match elected {
             Some((leader, kind)) => elect(partition, leader, kind),
             None => partition.leader = partition.leader.filter(|leader| partition.in_sync.contains(leader)),
         }
-        self.tidy_evidence(partition);
+        self.prune_election_state(partition);
         elected.map(|(_, kind)| kind)
     }
 
-    /// Takes the word of the leader that its in-sync replicas have `tip`. If they are enough, the high watermark moves
+    /// Takes the word of the leader that its in-sync replicas have `log_end`. If they are enough, the high watermark moves
     /// without the others.
-    pub(super) fn confirm(&self, partition: &mut PartitionState, tip: LogTip) {
+    pub(super) fn confirm(&self, partition: &mut PartitionState, log_end: LogEnd) {
         if partition.in_sync.len() >= partition.in_sync_min(self.config) {
             partition.eligible.clear();
-            partition.evidence.is_unconfirmed = false;
-            partition.evidence.floor = Some(Floor { leader_epoch: partition.leader_epoch, tip });
+            partition.election.is_unconfirmed = false;
+            partition.election.epoch_start = Some(EpochStart { leader_epoch: partition.leader_epoch, log_end });
         }
     }
 
     /// Removes the evidence that no longer applies.
-    fn tidy_evidence(&self, partition: &mut PartitionState) {
+    fn prune_election_state(&self, partition: &mut PartitionState) {
         let lacking = partition.in_sync_min(self.config).saturating_sub(partition.in_sync.len());
-        let PartitionState { evidence, eligible, replicas, leader, .. } = partition;
-        let may_join = |node: &&NodeId| self.is_online(**node) && evidence.doubts.get(node) != Some(&Doubt::Lost);
-        evidence.is_short = leader.is_some() && eligible.iter().filter(may_join).count() < lacking;
+        let PartitionState { election, eligible, replicas, leader, .. } = partition;
+        let may_join =
+            |node: &&NodeId| self.is_online(**node) && election.loss_risks.get(node) != Some(&LossRisk::Lost);
+        election.is_under_min_isr = leader.is_some() && eligible.iter().filter(may_join).count() < lacking;
 
-        evidence.doubts.retain(|node, _| eligible.contains(node));
-        evidence.reports.retain(|node, _| leader.is_none() && replicas.contains(node) && self.is_online(*node));
-        evidence.is_unconfirmed = replicas.len() > 1 && (evidence.is_unconfirmed || !eligible.is_empty());
+        election.loss_risks.retain(|node, _| eligible.contains(node));
+        election.reports.retain(|node, _| leader.is_none() && replicas.contains(node) && self.is_online(*node));
+        election.is_unconfirmed = replicas.len() > 1 && (election.is_unconfirmed || !eligible.is_empty());
     }
 
     /// The new leader, if there is to be one.
@@ -168,45 +169,46 @@ impl Rules<'_> {
 
     /// The new leader of a partition without in-sync replicas. `kind` is the cause if that replica has all records.
     fn choose_eligible(&self, partition: &PartitionState, kind: ElectionKind) -> Option<(NodeId, ElectionKind)> {
-        let doubts = &partition.evidence.doubts;
-        let trusted: Vec<_> = partition.eligible.iter().copied().filter(|node| !doubts.contains_key(node)).collect();
+        let loss_risks = &partition.election.loss_risks;
+        let trusted: Vec<_> =
+            partition.eligible.iter().copied().filter(|node| !loss_risks.contains_key(node)).collect();
         if let Some(node) = self.first_online(partition, &trusted) {
             return Some((node, kind));
         }
 
         // An operator has recovered the cluster from this replica.
         if let [last] = partition.eligible[..]
-            && partition.evidence.unclean_epoch > Some(partition.leader_epoch)
+            && partition.election.unclean_epoch > Some(partition.leader_epoch)
             && self.is_online(last)
-            && doubts.get(&last) != Some(&Doubt::Lost)
+            && loss_risks.get(&last) != Some(&LossRisk::Lost)
         {
             return Some((last, ElectionKind::Unclean));
         }
 
         // The only replica has nothing to be compared with.
         if let [only] = partition.replicas[..] {
-            match doubts.get(&only).filter(|_| self.is_online(only))? {
-                Doubt::Restarted => return Some((only, kind)),
-                Doubt::Unsure => return Some((only, ElectionKind::Unclean)),
-                Doubt::Lost => {}
+            match loss_risks.get(&only).filter(|_| self.is_online(only))? {
+                LossRisk::Restarted => return Some((only, kind)),
+                LossRisk::MaybeLost => return Some((only, ElectionKind::Unclean)),
+                LossRisk::Lost => {}
             }
         }
 
-        let (node, kind) = match partition.evidence.verdict(&partition.replicas, &partition.eligible) {
-            Verdict::Complete(node) => (node, kind),
-            Verdict::Best(node) => (node, ElectionKind::Unclean),
-            Verdict::Awaits(_) | Verdict::Gone => return None,
+        let (node, kind) = match partition.election.decide(&partition.replicas, &partition.eligible) {
+            ElectionDecision::Complete(node) => (node, kind),
+            ElectionDecision::Best(node) => (node, ElectionKind::Unclean),
+            ElectionDecision::Awaits(_) | ElectionDecision::Gone => return None,
         };
         Some((node, kind))
     }
 
     /// The leader that an operator or the topic's config asks for, although it may lack records.
     fn choose_unclean(&self, partition: &PartitionState, requested: Option<RequestedElection>) -> Option<NodeId> {
-        let reports = &partition.evidence.reports;
+        let reports = &partition.election.reports;
         let have_reported = partition.replicas.iter().all(|node| !self.is_online(*node) || reports.contains_key(node));
         let may_lose = requested == Some(RequestedElection::Unclean) || (self.config.unclean_election && have_reported);
 
-        let longest = partition.evidence.longest(&partition.replicas);
+        let longest = partition.election.longest(&partition.replicas);
         longest.or_else(|| self.first_online(partition, &partition.replicas)).filter(|_| may_lose)
     }
 
@@ -235,19 +237,19 @@ pub(super) fn elect(partition: &mut PartitionState, leader: NodeId, kind: Electi
     join_in_sync(partition, leader);
     partition.leader = Some(leader);
     partition.leader_epoch = LeaderEpoch::new(partition.leader_epoch.get().saturating_add(1));
-    partition.evidence.is_unconfirmed = true;
+    partition.election.is_unconfirmed = true;
 
     if kind == ElectionKind::Unclean {
         partition.eligible.clear();
-        partition.evidence.floor = None;
-        partition.evidence.unclean_epoch = Some(partition.leader_epoch);
+        partition.election.epoch_start = None;
+        partition.election.unclean_epoch = Some(partition.leader_epoch);
     }
 }
 
 /// Notes that a replica may lack acknowledged records. It leaves the in-sync replicas.
-pub(super) fn distrust(partition: &mut PartitionState, node: NodeId, doubt: Doubt) {
+pub(super) fn mark_at_risk(partition: &mut PartitionState, node: NodeId, risk: LossRisk) {
     leave_in_sync(partition, |replica| replica == node);
-    partition.evidence.doubt(node, doubt);
+    partition.election.note_risk(node, risk);
 }
 
 /// Ends the move of a partition if all its new replicas are in sync.

@@ -218,7 +218,7 @@ mod tests {
 
         /// Without racks, the numbers of replicas on two nodes differ by one at most, in all and in each topic.
         #[test]
-        fn nodes_get_equal_shares(current in any_topics(), nodes in "[.]{3,9}") {
+        fn nodes_get_equal_loads(current in any_topics(), nodes in "[.]{3,9}") {
             let racks = racks(&nodes);
             let planned = plan(&current, &racks, 0).unwrap();
             for replicas in planned.iter().chain([&planned.concat()]).map(|partitions| partitions.concat()) {

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use tidegate_model::metadata::evidence::Evidence;
+use tidegate_model::metadata::election::ElectionState;
 use tidegate_model::metadata::history::{RetiredNames, TopicHistory};
 use tidegate_model::metadata::image::{
     ClusterSecret, Growth, KafkaAddress, MetadataImage, Node, NodeProcess, NodeState, PartitionMove, PartitionState,
@@ -115,7 +115,7 @@ struct PartitionRecord {
     #[serde(default, skip_serializing_if = "is_default")]
     moving: Option<Box<PartitionMove>>,
     #[serde(default, skip_serializing_if = "is_default")]
-    evidence: Evidence,
+    election: ElectionState,
 }
 
 /// A snapshot.
@@ -264,17 +264,17 @@ impl TopicRecord {
 
 impl From<&PartitionState> for PartitionRecord {
     fn from(partition: &PartitionState) -> Self {
-        let PartitionState { replicas, in_sync, leader, leader_epoch, partition_epoch, eligible, moving, evidence } =
+        let PartitionState { replicas, in_sync, leader, leader_epoch, partition_epoch, eligible, moving, election } =
             partition.clone();
-        Self { replicas, in_sync, leader, leader_epoch, partition_epoch, eligible, moving, evidence }
+        Self { replicas, in_sync, leader, leader_epoch, partition_epoch, eligible, moving, election }
     }
 }
 
 impl From<PartitionRecord> for PartitionState {
     fn from(record: PartitionRecord) -> Self {
-        let PartitionRecord { replicas, in_sync, leader, leader_epoch, partition_epoch, eligible, moving, evidence } =
+        let PartitionRecord { replicas, in_sync, leader, leader_epoch, partition_epoch, eligible, moving, election } =
             record;
-        Self { replicas, in_sync, leader, leader_epoch, partition_epoch, eligible, moving, evidence }
+        Self { replicas, in_sync, leader, leader_epoch, partition_epoch, eligible, moving, election }
     }
 }
 

@@ -10,8 +10,8 @@ use tidegate_model::log_state::{LogState, PartitionRef};
 use tidegate_model::marker::Marker;
 use tidegate_model::metadata::queue::{QueueId, Start};
 use tidegate_model::queues::Grant;
+use tidegate_model::queues::{AckType, DeadLetter, Outcome, Receipt};
 use tidegate_model::queues::{Address, Counts, End, Loss, SourceIndex, Totals};
-use tidegate_model::queues::{DeadLetter, Outcome, Receipt, Verdict};
 use tidegate_model::queues::{DeadLetterChoice, Scan};
 use tidegate_model::queues::{OpenRecord, RecordState};
 use tidegate_model::security::Credential;
@@ -44,7 +44,7 @@ pub enum QueueCall {
     /// Takes the verdicts, and then leases records.
     Work {
         settlements: Vec<Settlement>,
-        ask: Option<Ask>,
+        acquire: Option<AcquireRequest>,
     },
     /// Acknowledges records in the step of a transaction with this number. Returns [`Reply::Done`].
     Lock {
@@ -83,12 +83,12 @@ pub enum QueueCall {
     /// ignored. Without findings, the reply waits for another generation, or until a `paused` source is wanted.
     Scan {
         generation: Option<u64>,
-        findings: Findings,
+        results: ScanResults,
         paused: Vec<SourceIndex>,
         wait: Duration,
     },
     /// Takes the ends of dying records. The reply has the next ones from the serial `from` on, and waits for some.
-    Bury {
+    DeadLetter {
         ends: Vec<(u64, End)>,
         reported: Vec<(SourceIndex, Loss)>,
         from: u64,
@@ -107,7 +107,7 @@ pub enum QueueCall {
 #[serde(rename_all = "snake_case")]
 pub enum Reply {
     Done,
-    Work(Worked),
+    Work(WorkReply),
     Describe(Box<Description>),
     Summaries(Vec<Summary>),
     Peek {
@@ -122,7 +122,7 @@ pub enum Reply {
     Heartbeat(Membership),
     /// `None` if the wait has ended without a change.
     Scan(Option<ScanPlan>),
-    Bury(Burials),
+    DeadLetter(DeadLetterBatch),
     /// Whether the transaction was open.
     TransactionEnded(bool),
 }
@@ -130,14 +130,14 @@ pub enum Reply {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Settlement {
     pub receipt: Receipt,
-    pub verdict: Verdict,
+    pub ack_type: AckType,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<Box<str>>,
 }
 
 /// A worker's request for records. [`Receive`](tidegate_model::queues::Receive) has the meanings.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Ask {
+pub struct AcquireRequest {
     pub holder: Box<str>,
     /// Its revocation ends the lease.
     pub credential: Option<Credential>,
@@ -152,7 +152,7 @@ pub struct Ask {
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct Worked {
+pub struct WorkReply {
     /// One for each settlement.
     pub outcomes: Vec<Outcome>,
     pub grant: Grant,
@@ -228,7 +228,7 @@ pub struct ImportedSource {
 
 /// What the scanner has found in the logs. It is applied in the order of the fields.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct Findings {
+pub struct ScanResults {
     /// Logs that have lost their ends, with the first lost offset and their new epoch.
     pub truncated: Vec<(SourceIndex, Start)>,
     /// The first offsets of logs.
@@ -236,7 +236,7 @@ pub struct Findings {
     pub scans: Vec<Scan>,
 }
 
-impl Findings {
+impl ScanResults {
     /// The sources that it is about.
     pub fn sources(&self) -> impl Iterator<Item = SourceIndex> {
         let truncated = self.truncated.iter().map(|(index, _)| *index);
@@ -279,7 +279,7 @@ pub struct PlannedSource {
 
 /// The dead letters that have to be written.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct Burials {
+pub struct DeadLetterBatch {
     pub letters: Vec<DeadLetter>,
     pub losses: Vec<LossReport>,
     pub sources: SourceRefs,

@@ -11,30 +11,30 @@ use tidegate_model::log_state::{LogState, PartitionRef};
 use tidegate_model::metadata::image::MetadataImage;
 use tidegate_model::metadata::queue::{QueueDefinition, Start};
 pub(crate) use tidegate_model::queues::DeadLetterChoice;
+pub(crate) use tidegate_model::queues::{AckType, Outcome, Receipt};
 use tidegate_model::queues::{Counts, Receive, SourceIndex};
 pub(crate) use tidegate_model::queues::{Limit, Now, Queue};
-pub(crate) use tidegate_model::queues::{Outcome, Receipt, Verdict};
 pub(crate) use tidegate_model::queues::{RecordState, SORTED_RECORDS_MAX};
 use tidegate_model::security::Credential;
 use tidegate_types::Offset;
 use tokio::sync::oneshot;
 
 use super::calls::{
-    Ask, Burials, Description, Findings, LossReport, NO_MEMORY, PlannedSource, Position, PushStatus, QueueCall, Reply,
-    ScanPlan, Settlement, Stall, StallCause, Summary, Worked,
+    AcquireRequest, DeadLetterBatch, Description, LossReport, NO_MEMORY, PlannedSource, Position, PushStatus,
+    QueueCall, Reply, ScanPlan, ScanResults, Settlement, Stall, StallCause, Summary, WorkReply,
 };
 use super::log::LogRecord;
 use super::members::Members;
 use super::snapshots::Snapshots;
 use super::sources::{Source, Sources};
-use crate::coordinator::{Answer, Step};
+use crate::coordinator::{Answer, CallBatch};
 
 /// The receives that wait for one queue.
 const WORKERS_MAX: usize = 10_000;
 /// The memory of a partition that a queue reads: in the metadata, here, and in the scanner.
 const SOURCE_BYTES: usize = 1 << 10;
 /// The dead letters of one reply.
-const LETTERS_MAX: usize = 256;
+const DEAD_LETTERS_MAX: usize = 256;
 /// The keys of a description.
 const KEYS_SHOWN: usize = 10;
 /// The time between two looks for expired records and silent members.
@@ -43,7 +43,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
 const READY_WAIT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
-pub(super) struct Hosted {
+pub(super) struct HostedQueue {
     pub(super) definition: Arc<QueueDefinition>,
     pub(super) queue: Queue,
     sources: Sources,
@@ -52,9 +52,9 @@ pub(super) struct Hosted {
     generation: u64,
     workers: VecDeque<Worker>,
     scanner: Option<Scanner>,
-    undertaker: Option<oneshot::Sender<Reply>>,
+    dead_letter_writer: Option<oneshot::Sender<Reply>>,
     /// The replies that leave when the records of the step are acknowledged.
-    outbox: Vec<Letter>,
+    outbox: Vec<PendingReply>,
     /// The deliveries whose worker had left.
     abandoned: Vec<Receipt>,
     /// The credentials of the leases that this coordinator has granted.
@@ -63,7 +63,7 @@ pub(super) struct Hosted {
     errors: BTreeMap<StallCause, String>,
     push: Option<PushStatus>,
     next_sweep: Instant,
-    /// When [`Hosted::expire`] has work.
+    /// When [`HostedQueue::expire`] has work.
     pub(super) next_check: Instant,
 }
 
@@ -71,7 +71,7 @@ pub(super) struct Hosted {
 #[derive(Debug)]
 struct Worker {
     sender: oneshot::Sender<Reply>,
-    ask: Ask,
+    acquire: AcquireRequest,
     outcomes: Vec<Outcome>,
 }
 
@@ -85,12 +85,12 @@ struct Scanner {
 }
 
 #[derive(Debug)]
-struct Letter {
+struct PendingReply {
     sender: oneshot::Sender<Reply>,
     reply: Reply,
 }
 
-impl Hosted {
+impl HostedQueue {
     /// `generation` is any number that no earlier coordinator has had.
     pub(super) fn new(definition: Arc<QueueDefinition>, queue: Queue, generation: u64, now: Instant) -> Self {
         Self {
@@ -101,7 +101,7 @@ impl Hosted {
             generation,
             workers: VecDeque::new(),
             scanner: None,
-            undertaker: None,
+            dead_letter_writer: None,
             outbox: Vec::new(),
             abandoned: Vec::new(),
             credentials: BTreeMap::new(),
@@ -117,7 +117,7 @@ impl Hosted {
     pub(super) fn prepare(&mut self, now: Now) {
         self.queue.set_time(now);
         for receipt in std::mem::take(&mut self.abandoned) {
-            self.queue.settle(receipt, Verdict::Unsent, None);
+            self.queue.settle(receipt, AckType::Unsent, None);
         }
     }
 
@@ -141,14 +141,14 @@ impl Hosted {
 
     /// The entries that a call visits if it only looks.
     pub(super) fn visits(&self, call: &QueueCall) -> usize {
-        let Counts { ready, waiting, timed, leased, dying } = self.queue.state().counts();
-        let lanes_and_timers = ready + timed + leased + dying;
+        let Counts { ready, blocked, delayed, leased, dead_lettering } = self.queue.state().counts();
+        let fifos_and_timers = ready + delayed + leased + dead_lettering;
         match call {
             // It sorts them, which takes ten times as long.
-            QueueCall::Unfinished { .. } => 10 * (lanes_and_timers + waiting).min(SORTED_RECORDS_MAX),
-            QueueCall::Export(part) if part.index == 0 => 10 * lanes_and_timers + waiting,
-            QueueCall::Import(part) if part.id.index == 0 => part.sources.len() * lanes_and_timers,
-            QueueCall::Describe | QueueCall::Peek { .. } => lanes_and_timers,
+            QueueCall::Unfinished { .. } => 10 * (fifos_and_timers + blocked).min(SORTED_RECORDS_MAX),
+            QueueCall::Export(part) if part.index == 0 => 10 * fifos_and_timers + blocked,
+            QueueCall::Import(part) if part.id.index == 0 => part.sources.len() * fifos_and_timers,
+            QueueCall::Describe | QueueCall::Peek { .. } => fifos_and_timers,
             _ => 0,
         }
     }
@@ -156,19 +156,23 @@ impl Hosted {
     /// Decides each call but [`QueueCall::Lock`].
     pub(super) fn answer(&mut self, call: QueueCall, image: &MetadataImage) -> Result<Answer<Reply>, Error> {
         let reply = match call {
-            QueueCall::Work { settlements, ask } => return self.work(&settlements, ask),
-            QueueCall::Scan { generation, findings, paused, wait } => {
-                return Ok(self.scan(generation, findings, paused, wait));
+            QueueCall::Work { settlements, acquire } => return self.work(&settlements, acquire),
+            QueueCall::Scan { generation, results, paused, wait } => {
+                return Ok(self.scan(generation, results, paused, wait));
             }
-            QueueCall::Bury { ends, reported, from, wait } => {
-                ends.into_iter().for_each(|(serial, end)| self.queue.bury(serial, end));
+            QueueCall::DeadLetter { ends, reported, from, wait } => {
+                ends.into_iter().for_each(|(serial, end)| self.queue.finish_dead_letter(serial, end));
                 reported.iter().for_each(|(source, loss)| self.queue.loss_reported(*source, loss));
-                let Some(burials) = self.burials(from) else {
+                let Some(dead_letter_batch) = self.dead_letter_batch(from) else {
                     let (sender, reply) = oneshot::channel();
-                    self.undertaker = Some(sender);
-                    return Ok(Answer::Later { reply, at_most: wait, otherwise: Reply::Bury(Burials::default()) });
+                    self.dead_letter_writer = Some(sender);
+                    return Ok(Answer::Later {
+                        reply,
+                        at_most: wait,
+                        otherwise: Reply::DeadLetter(DeadLetterBatch::default()),
+                    });
                 };
-                Reply::Bury(burials)
+                Reply::DeadLetter(dead_letter_batch)
             }
             QueueCall::Describe => Reply::Describe(Box::new(Description {
                 summary: self.summary(),
@@ -219,23 +223,23 @@ impl Hosted {
         if are_known { Ok(()) } else { Err(Error::LeaderUnavailable) }
     }
 
-    fn work(&mut self, settlements: &[Settlement], ask: Option<Ask>) -> Result<Answer<Reply>, Error> {
+    fn work(&mut self, settlements: &[Settlement], acquire: Option<AcquireRequest>) -> Result<Answer<Reply>, Error> {
         self.check_receipts(settlements.iter().map(|it| it.receipt))?;
-        if ask.is_some() && self.workers.len() >= WORKERS_MAX {
+        if acquire.is_some() && self.workers.len() >= WORKERS_MAX {
             self.workers.retain(|worker| !worker.sender.is_closed());
             if self.workers.len() >= WORKERS_MAX {
                 return Err(Error::Overloaded { what: "receives that wait for the queue" });
             }
         }
 
-        let settle = |it: &Settlement| self.queue.settle(it.receipt, it.verdict, it.error.as_deref());
+        let settle = |it: &Settlement| self.queue.settle(it.receipt, it.ack_type, it.error.as_deref());
         let outcomes = Vec::from_iter(settlements.iter().map(settle));
-        let otherwise = Reply::Work(Worked { outcomes: outcomes.clone(), ..Worked::default() });
-        let Some(ask) = ask else { return Ok(Answer::Now(otherwise)) };
+        let otherwise = Reply::Work(WorkReply { outcomes: outcomes.clone(), ..WorkReply::default() });
+        let Some(acquire) = acquire else { return Ok(Answer::Now(otherwise)) };
 
         let (sender, reply) = oneshot::channel();
-        let wait = ask.wait;
-        match self.lease(Worker { sender, ask, outcomes }) {
+        let wait = acquire.wait;
+        match self.lease(Worker { sender, acquire, outcomes }) {
             None => Ok(Answer::Later { reply, at_most: READY_WAIT, otherwise }),
             Some(_) if wait.is_zero() => Ok(Answer::Now(otherwise)),
             Some(worker) => {
@@ -248,10 +252,10 @@ impl Hosted {
     /// Returns the worker if it has got no record. Other attempts of its request get the same lease, because nobody
     /// knows for which one the client still waits.
     fn lease(&mut self, worker: Worker) -> Option<Worker> {
-        let request = worker.ask.request;
+        let request = worker.acquire.request;
         let unserved = self.serve(worker);
         while unserved.is_none()
-            && let Some(place) = self.workers.iter().position(|other| other.ask.request == request)
+            && let Some(place) = self.workers.iter().position(|other| other.acquire.request == request)
         {
             self.workers.remove(place).filter(|other| !other.sender.is_closed()).and_then(|other| self.serve(other));
         }
@@ -259,11 +263,11 @@ impl Hosted {
     }
 
     fn serve(&mut self, worker: Worker) -> Option<Worker> {
-        let Ask { request, max_records, per_key, lease_ms, isolates_failures, .. } = worker.ask;
-        let holder = &worker.ask.holder;
+        let AcquireRequest { request, max_records, per_key, lease_ms, isolates_failures, .. } = worker.acquire;
+        let holder = &worker.acquire.holder;
         let may_use = |index| {
             self.sources.active.get(&index).is_some_and(|source| {
-                let asked = worker.ask.partitions.as_ref().filter(|_| !source.has_dead_letters);
+                let asked = worker.acquire.partitions.as_ref().filter(|_| !source.has_dead_letters);
                 source.is_readable() && asked.is_none_or(|asked| asked.contains(&(source.of.id, source.of.partition)))
             })
         };
@@ -273,39 +277,39 @@ impl Hosted {
             return Some(worker);
         }
 
-        self.credentials.extend(worker.ask.credential.map(|credential| (grant[0].receipt.lease, credential)));
+        self.credentials.extend(worker.acquire.credential.map(|credential| (grant[0].receipt.lease, credential)));
         let sources = self.sources.references(&self.queue, grant.iter().map(|it| it.receipt.address.source));
-        let reply = Reply::Work(Worked { outcomes: worker.outcomes, grant, sources });
-        self.outbox.push(Letter { sender: worker.sender, reply });
+        let reply = Reply::Work(WorkReply { outcomes: worker.outcomes, grant, sources });
+        self.outbox.push(PendingReply { sender: worker.sender, reply });
         None
     }
 
     fn scan(
         &mut self,
         generation: Option<u64>,
-        findings: Findings,
+        results: ScanResults,
         paused: Vec<SourceIndex>,
         wait: Duration,
     ) -> Answer<Reply> {
         if generation != Some(self.generation) {
             return Answer::Now(Reply::Scan(Some(self.plan())));
         }
-        if findings.is_empty() {
+        if results.is_empty() {
             let (sender, reply) = oneshot::channel();
             self.scanner = Some(Scanner { sender, generation: self.generation, paused });
             return Answer::Later { reply, at_most: wait, otherwise: Reply::Scan(None) };
         }
 
-        let changed = BTreeSet::from_iter(findings.sources().chain(paused));
+        let changed = BTreeSet::from_iter(results.sources().chain(paused));
 
         // A refused finding changes nothing, and the plan tells the scanner how to go on.
-        for (source, Start { offset, epoch }) in findings.truncated {
+        for (source, Start { offset, epoch }) in results.truncated {
             let _ = self.queue.truncate(source, offset, epoch);
         }
-        if !findings.starts.is_empty() {
-            let _ = self.queue.trim(&findings.starts);
+        if !results.starts.is_empty() {
+            let _ = self.queue.trim(&results.starts);
         }
-        for scan in findings.scans {
+        for scan in results.scans {
             let _ = self.queue.scan(scan);
         }
 
@@ -338,21 +342,22 @@ impl Hosted {
     }
 
     /// `None` if no dead letter can be written now.
-    fn burials(&self, from: u64) -> Option<Burials> {
+    fn dead_letter_batch(&self, from: u64) -> Option<DeadLetterBatch> {
         // A restore leaves a queue paused if an operator has to check its user.
         let is_readable =
             |index| !self.queue.rules.is_paused && self.sources.active.get(&index).is_some_and(Source::is_readable);
         // A letter that cannot be written must not keep the later ones waiting.
         let in_turn = self.queue.dead_letters(from..).chain(self.queue.dead_letters(..from));
-        let letters = Vec::from_iter(in_turn.filter(|letter| is_readable(letter.address.source)).take(LETTERS_MAX));
+        let letters =
+            Vec::from_iter(in_turn.filter(|letter| is_readable(letter.address.source)).take(DEAD_LETTERS_MAX));
 
-        let losses = Vec::from_iter(self.queue.losses().take(LETTERS_MAX).map(|(source, id, loss)| {
+        let losses = Vec::from_iter(self.queue.losses().take(DEAD_LETTERS_MAX).map(|(source, id, loss)| {
             let known = self.sources.active.get(&source).or_else(|| self.sources.retired.get(&source));
             let topic = known.map(|known| known.of.topic.clone());
             LossReport { source, topic, partition: id.partition, loss: loss.clone() }
         }));
         let sources = self.sources.references(&self.queue, letters.iter().map(|letter| letter.address.source));
-        (!letters.is_empty() || !losses.is_empty()).then_some(Burials { letters, losses, sources })
+        (!letters.is_empty() || !losses.is_empty()).then_some(DeadLetterBatch { letters, losses, sources })
     }
 
     fn peek(&self, wanted: Option<RecordState>, keys: Option<Vec<NonZeroU64>>, most: usize) -> Reply {
@@ -438,7 +443,7 @@ impl Hosted {
     }
 
     /// Ends what has reached its time.
-    pub(super) fn expire(&mut self, step: &Step<LogRecord>) {
+    pub(super) fn expire(&mut self, batch: &CallBatch<LogRecord>) {
         let now = self.queue.now.instant;
         self.queue.end_leases();
         self.queue.wake();
@@ -447,16 +452,16 @@ impl Hosted {
             self.workers.retain(|worker| !worker.sender.is_closed());
             self.queue.expire_records();
             self.members.expire(now);
-            self.release_revoked(step);
+            self.release_revoked(batch);
             self.snapshots.expire(now);
         }
     }
 
-    fn release_revoked(&mut self, step: &Step<LogRecord>) {
+    fn release_revoked(&mut self, batch: &CallBatch<LogRecord>) {
         self.credentials.retain(|&lease, credential| {
-            if step.is_revoked(Some(credential)) {
+            if batch.is_revoked(Some(credential)) {
                 for address in Vec::from_iter(self.queue.state().leased(lease)) {
-                    self.queue.settle(Receipt { address, lease }, Verdict::Release, None);
+                    self.queue.settle(Receipt { address, lease }, AckType::Release, None);
                 }
             }
             self.queue.state().leased(lease).next().is_some()
@@ -469,14 +474,14 @@ impl Hosted {
         let mut passed = Vec::new();
         let mut without_records = BTreeSet::new();
         while let Some(worker) = self.workers.pop_front_if(|_| self.queue.state().counts().ready > 0) {
-            let unserved = match &worker.ask.partitions {
+            let unserved = match &worker.acquire.partitions {
                 _ if worker.sender.is_closed() => None,
                 Some(asked) if asked.is_subset(&without_records) => Some(worker),
-                _ => self.lease(worker).inspect(|it| without_records.extend(it.ask.partitions.iter().flatten())),
+                _ => self.lease(worker).inspect(|it| without_records.extend(it.acquire.partitions.iter().flatten())),
             };
             self.store(records);
             // What this worker cannot get, no other one can.
-            let is_last = unserved.as_ref().is_some_and(|worker| worker.ask.partitions.is_none());
+            let is_last = unserved.as_ref().is_some_and(|worker| worker.acquire.partitions.is_none());
             passed.extend(unserved);
             if is_last {
                 break;
@@ -488,20 +493,20 @@ impl Hosted {
             it.generation != self.generation || it.paused.iter().any(|index| self.queue.wanted(*index).is_some())
         };
         if let Some(Scanner { sender, .. }) = self.scanner.take_if(has_work) {
-            self.outbox.push(Letter { sender, reply: Reply::Scan(Some(self.plan())) });
+            self.outbox.push(PendingReply { sender, reply: Reply::Scan(Some(self.plan())) });
         }
-        if let Some(burials) = self.undertaker.as_ref().and_then(|_| self.burials(0))
-            && let Some(sender) = self.undertaker.take()
+        if let Some(dead_letter_batch) = self.dead_letter_writer.as_ref().and_then(|_| self.dead_letter_batch(0))
+            && let Some(sender) = self.dead_letter_writer.take()
         {
-            self.outbox.push(Letter { sender, reply: Reply::Bury(burials) });
+            self.outbox.push(PendingReply { sender, reply: Reply::DeadLetter(dead_letter_batch) });
         }
         self.next_check = self.queue.next_check().map_or(self.next_sweep, |check| check.min(self.next_sweep));
     }
 
     /// Sends the replies of a step whose records are acknowledged.
     pub(super) fn send(&mut self) {
-        for Letter { sender, reply } in self.outbox.drain(..) {
-            if let Err(Reply::Work(Worked { grant, .. })) = sender.send(reply) {
+        for PendingReply { sender, reply } in self.outbox.drain(..) {
+            if let Err(Reply::Work(WorkReply { grant, .. })) = sender.send(reply) {
                 self.abandoned.extend(grant.iter().map(|delivery| delivery.receipt));
                 self.next_check = self.queue.now.instant;
             }
@@ -513,6 +518,8 @@ fn explain(limit: Limit) -> &'static str {
     match limit {
         Limit::WaitingBytes => "the waiting and delayed records take all the memory of the queue, so no more are read",
         Limit::Leased => "as many records are leased as a queue allows, so no lease begins",
-        Limit::Tried => "as many records are leased, have failed or are dying as a queue allows, so no new ones begin",
+        Limit::InFlight => {
+            "as many records are leased, have failed or are dying as a queue allows, so no new ones begin"
+        }
     }
 }

@@ -20,7 +20,7 @@ use tidegate_model::marker::Marker;
 use tidegate_model::metadata::queue::QueueId;
 use tidegate_model::queues::State;
 pub(crate) use tidegate_model::queues::{Events, InvalidEvent};
-use tidegate_types::{Offset, ProducerStamp, Timestamp};
+use tidegate_types::{Offset, ProducerSequence, Timestamp};
 
 use crate::coordinator::wire::WireError;
 
@@ -44,7 +44,7 @@ pub enum Kind {
 #[derive(Debug, Clone)]
 pub enum LogRecord {
     Plain { kind: Kind, queue: QueueId, value: Vec<u8> },
-    Transaction { queue: QueueId, stamp: ProducerStamp },
+    Transaction { queue: QueueId, producer_sequence: ProducerSequence },
     Marker { marker: Marker, timestamp: Timestamp },
 }
 

@@ -16,9 +16,9 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::calls::{Call, QueueCall, Reply, Stall, StallCause, Summary};
-use super::hosted::Hosted;
+use super::hosted::HostedQueue;
 use super::log::{self, Checkpoints, LogRecord, Replay};
-use super::looks::Looks;
+use super::query_limiter::QueryLimiter;
 use crate::coordinator::wire::WireError;
 use crate::coordinator::{Answer, BatchKind, InternalTopic, Producers, StateMachine};
 use crate::json_messages;
@@ -29,14 +29,14 @@ pub const QUEUES_TOPIC: &str = "__queue_state";
 /// How long the verdicts that wait can delay the end of a lease.
 const OVERDUE_MAX: Duration = Duration::from_secs(1);
 
-pub(super) type Step = crate::coordinator::Step<LogRecord>;
+pub(super) type CallBatch = crate::coordinator::CallBatch<LogRecord>;
 
 #[derive(Debug, Default)]
 pub struct QueueCoordinator {
     partition: u32,
     image: Arc<MetadataImage>,
     replay: Replay,
-    queues: BTreeMap<QueueId, Hosted>,
+    queues: BTreeMap<QueueId, HostedQueue>,
     /// The queues whose state cannot be read. Their log is kept until they are deleted.
     broken: BTreeMap<QueueId, InvalidEvent>,
     /// The queues that the step has used.
@@ -44,9 +44,9 @@ pub struct QueueCoordinator {
     producers: Producers,
     checkpoints: Checkpoints,
     trims: Vec<Trim>,
-    looks: Looks,
+    query_limiter: QueryLimiter,
     /// The time of the last step.
-    last_step: Option<Instant>,
+    last_batch: Option<Instant>,
 }
 
 /// Deletes the start of a partition of [`QUEUES_TOPIC`].
@@ -96,7 +96,7 @@ impl StateMachine for QueueCoordinator {
     fn batch_kind(record: &LogRecord) -> BatchKind {
         match *record {
             LogRecord::Plain { .. } => BatchKind::Plain,
-            LogRecord::Transaction { stamp, .. } => BatchKind::Transactional(stamp),
+            LogRecord::Transaction { producer_sequence, .. } => BatchKind::Transactional(producer_sequence),
             LogRecord::Marker { marker, timestamp } => BatchKind::Marker { marker, timestamp },
         }
     }
@@ -105,8 +105,8 @@ impl StateMachine for QueueCoordinator {
         self.checkpoints.note_all(first, records);
         let offsets = std::iter::successors(Some(first), |offset| Some(offset.next()));
         for (record, offset) in records.iter().zip(offsets) {
-            if let LogRecord::Transaction { stamp, .. } = *record {
-                self.producers.note_offset(stamp.into(), offset);
+            if let LogRecord::Transaction { producer_sequence, .. } = *record {
+                self.producers.note_offset(producer_sequence.into(), offset);
             }
         }
     }
@@ -132,14 +132,14 @@ impl StateMachine for QueueCoordinator {
         Ok(())
     }
 
-    fn begin(&mut self, image: Arc<MetadataImage>, step: &mut Step) {
+    fn begin(&mut self, image: Arc<MetadataImage>, batch: &mut CallBatch) {
         self.checkpoints.state_bytes = image.queues.values().map(|queue| self.replay.checkpoint_bytes(queue.id)).sum();
-        self.refresh(image, step);
+        self.refresh(image, batch);
         self.replay = Replay::default();
-        self.finish(step);
+        self.finish(batch);
     }
 
-    fn refresh(&mut self, image: Arc<MetadataImage>, step: &mut Step) {
+    fn refresh(&mut self, image: Arc<MetadataImage>, batch: &mut CallBatch) {
         let partitions = image.topic(QUEUES_TOPIC).map_or(1, |topic| topic.partition_count());
         let own = image.queues.values().filter(|queue| queue.name.partition(partitions) == self.partition);
         let own = BTreeMap::from_iter(own.map(|queue| (queue.id, queue)));
@@ -148,11 +148,11 @@ impl StateMachine for QueueCoordinator {
 
         for (id, definition) in own {
             if !self.queues.contains_key(&id) && !self.broken.contains_key(&id) {
-                self.add(definition, step);
+                self.add(definition, batch);
             }
-            if let Ok(hosted) = self.touch(id, step) {
+            if let Ok(hosted) = self.touch(id, batch) {
                 hosted.refresh(definition, &image);
-                hosted.store(&mut step.records);
+                hosted.store(&mut batch.records);
             }
         }
         self.image = image;
@@ -162,15 +162,17 @@ impl StateMachine for QueueCoordinator {
         self.queues.is_empty()
     }
 
-    fn answer(&mut self, call: Call, step: &mut Step) -> Result<Answer<Reply>, Error> {
+    fn answer(&mut self, call: Call, batch: &mut CallBatch) -> Result<Answer<Reply>, Error> {
         match call {
-            Call::Queue { id, call } => self.answer_queue(id, *call, step),
+            Call::Queue { id, call } => self.answer_queue(id, *call, batch),
             Call::Summaries => {
                 let broken = self.broken.iter().map(|(id, error)| summary_of_broken(*id, *error));
-                Ok(Answer::Now(Reply::Summaries(self.queues.values().map(Hosted::summary).chain(broken).collect())))
+                Ok(Answer::Now(Reply::Summaries(
+                    self.queues.values().map(HostedQueue::summary).chain(broken).collect(),
+                )))
             }
             Call::EndTransaction { marker } => {
-                Ok(Answer::Now(Reply::TransactionEnded(self.end_transaction(marker, step))))
+                Ok(Answer::Now(Reply::TransactionEnded(self.end_transaction(marker, batch))))
             }
             Call::Trimmed => Ok(Answer::Now(Reply::Done)),
         }
@@ -178,7 +180,7 @@ impl StateMachine for QueueCoordinator {
 
     fn take_effects(&mut self) -> Vec<Trim> {
         for id in std::mem::take(&mut self.touched) {
-            self.queues.get_mut(&id).into_iter().for_each(Hosted::send);
+            self.queues.get_mut(&id).into_iter().for_each(HostedQueue::send);
         }
         std::mem::take(&mut self.trims)
     }
@@ -188,27 +190,27 @@ impl StateMachine for QueueCoordinator {
         !matches!(call, Call::Queue { call, .. } if matches!(**call, QueueCall::Seek { .. }))
     }
 
-    fn expire(&mut self, step: &mut Step) {
-        self.expire_overdue(Duration::ZERO, step);
+    fn expire(&mut self, batch: &mut CallBatch) {
+        self.expire_overdue(Duration::ZERO, batch);
     }
 
-    fn finish(&mut self, step: &mut Step) {
+    fn finish(&mut self, batch: &mut CallBatch) {
         // The task calls `expire` only when no call waits, which may never be so.
-        self.expire_overdue(OVERDUE_MAX, step);
-        self.last_step = Some(step.now);
+        self.expire_overdue(OVERDUE_MAX, batch);
+        self.last_batch = Some(batch.now);
         for id in &self.touched {
-            self.queues.get_mut(id).into_iter().for_each(|hosted| hosted.finish(&mut step.records));
+            self.queues.get_mut(id).into_iter().for_each(|hosted| hosted.finish(&mut batch.records));
         }
 
         if self.has_checkpoint_work() {
             let state_of = |id| self.queues.get(&id).map(|hosted| hosted.queue.state());
-            let before = self.checkpoints.go_on(self.queues.keys().copied(), state_of, &mut step.records);
+            let before = self.checkpoints.go_on(self.queues.keys().copied(), state_of, &mut batch.records);
             self.trims.extend(before.map(|before| Trim { partition: PartitionIndex::new(self.partition), before }));
         }
     }
 
     fn next_check(&self) -> Option<Instant> {
-        let checkpoint = self.last_step.filter(|_| self.has_checkpoint_work());
+        let checkpoint = self.last_batch.filter(|_| self.has_checkpoint_work());
         checkpoint.or_else(|| self.queues.values().map(|hosted| hosted.next_check.into()).min())
     }
 }
@@ -220,10 +222,10 @@ impl QueueCoordinator {
         Some(PartitionRef::new(topic, PartitionIndex::new(queue.name.partition(topic.partition_count()))))
     }
 
-    fn expire_overdue(&mut self, by: Duration, step: &Step) {
-        let due = self.queues.iter().filter(|(_, hosted)| hosted.next_check + by <= step.now.into_std());
+    fn expire_overdue(&mut self, by: Duration, batch: &CallBatch) {
+        let due = self.queues.iter().filter(|(_, hosted)| hosted.next_check + by <= batch.now.into_std());
         for id in Vec::from_iter(due.map(|(id, _)| *id)) {
-            self.touch(id, step).into_iter().for_each(|hosted| hosted.expire(step));
+            self.touch(id, batch).into_iter().for_each(|hosted| hosted.expire(batch));
         }
     }
 
@@ -232,7 +234,7 @@ impl QueueCoordinator {
     }
 
     /// Hosts a queue with the state that the log has, or with a new one.
-    fn add(&mut self, definition: &Arc<QueueDefinition>, step: &mut Step) {
+    fn add(&mut self, definition: &Arc<QueueDefinition>, batch: &mut CallBatch) {
         let id = definition.id;
         let state = match self.replay.take(id) {
             Some(Ok(state)) => state,
@@ -242,18 +244,18 @@ impl QueueCoordinator {
                 return;
             }
             None => {
-                step.records.extend(log::checkpoint(id, &State::default()));
+                batch.records.extend(log::checkpoint(id, &State::default()));
                 State::default()
             }
         };
 
         let (seed, generation) = Uuid::new_v4().as_u64_pair();
-        let queue = Queue::new(state, definition.settings.rules, QueueLimits::default(), now_of(step), seed);
-        self.queues.insert(id, Hosted::new(Arc::clone(definition), queue, generation, step.now.into_std()));
+        let queue = Queue::new(state, definition.settings.rules, QueueLimits::default(), now_of(batch), seed);
+        self.queues.insert(id, HostedQueue::new(Arc::clone(definition), queue, generation, batch.now.into_std()));
     }
 
     /// A queue for its use in a step.
-    fn touch(&mut self, id: QueueId, step: &Step) -> Result<&mut Hosted, QueueError> {
+    fn touch(&mut self, id: QueueId, batch: &CallBatch) -> Result<&mut HostedQueue, QueueError> {
         let Some(hosted) = self.queues.get_mut(&id) else {
             return Err(self
                 .broken
@@ -261,20 +263,20 @@ impl QueueCoordinator {
                 .map_or(QueueError::Unknown, |error| QueueError::Broken(error.to_string())));
         };
         if self.touched.insert(id) {
-            hosted.prepare(now_of(step));
+            hosted.prepare(now_of(batch));
         }
         Ok(hosted)
     }
 
-    fn answer_queue(&mut self, id: QueueId, call: QueueCall, step: &mut Step) -> Result<Answer<Reply>, Error> {
+    fn answer_queue(&mut self, id: QueueId, call: QueueCall, batch: &mut CallBatch) -> Result<Answer<Reply>, Error> {
         if let QueueCall::Lock { producer, number, receipts } = &call {
-            return self.lock(id, (*producer, *number), receipts, step).map(|()| Answer::Now(Reply::Done));
+            return self.lock(id, (*producer, *number), receipts, batch).map(|()| Answer::Now(Reply::Done));
         }
-        self.looks.admit(self.queues.get(&id).map_or(0, |hosted| hosted.visits(&call)), step.now)?;
+        self.query_limiter.admit(self.queues.get(&id).map_or(0, |hosted| hosted.visits(&call)), batch.now)?;
         let image = Arc::clone(&self.image);
-        let hosted = self.touch(id, step)?;
+        let hosted = self.touch(id, batch)?;
         let answer = hosted.answer(call, &image);
-        hosted.store(&mut step.records);
+        hosted.store(&mut batch.records);
         answer
     }
 
@@ -284,37 +286,37 @@ impl QueueCoordinator {
         id: QueueId,
         (producer, number): (ProducerEpoch, u32),
         receipts: &[Receipt],
-        step: &mut Step,
+        batch: &mut CallBatch,
     ) -> Result<(), Error> {
         self.producers.is_new(producer, number)?;
-        let hosted = self.touch(id, step)?;
+        let hosted = self.touch(id, batch)?;
         hosted.check_receipts(receipts.iter().copied())?;
-        hosted.store(&mut step.records);
+        hosted.store(&mut batch.records);
         hosted.queue.lock(receipts, producer.id).map_err(|outcome| outcome.error().unwrap_or(QueueError::Finished))?;
 
         let locks = LogRecord::changes(id, &hosted.queue.take_events());
-        let stamp = self.producers.note_records(producer, number, None, 1, step.wall);
-        step.records.extend([LogRecord::Transaction { queue: id, stamp }].into_iter().chain(locks));
+        let producer_sequence = self.producers.note_records(producer, number, None, 1, batch.wall);
+        batch.records.extend([LogRecord::Transaction { queue: id, producer_sequence }].into_iter().chain(locks));
         Ok(())
     }
 
     /// Returns whether the transaction was open. Its marker comes last, for the same reason.
-    fn end_transaction(&mut self, marker: Marker, step: &mut Step) -> bool {
+    fn end_transaction(&mut self, marker: Marker, batch: &mut CallBatch) -> bool {
         let Some(open) = self.producers.end(marker) else { return false };
         let with_locks = self.queues.iter().filter(|(_, hosted)| hosted.queue.state().has_locks());
         for id in Vec::from_iter(with_locks.map(|(id, _)| *id)) {
-            if let Ok(hosted) = self.touch(id, step) {
+            if let Ok(hosted) = self.touch(id, batch) {
                 hosted.queue.unlock(marker.producer.id, marker.outcome == Outcome::Commit);
-                hosted.store(&mut step.records);
+                hosted.store(&mut batch.records);
             }
         }
-        step.records.push(LogRecord::Marker { marker, timestamp: open.written_at });
+        batch.records.push(LogRecord::Marker { marker, timestamp: open.written_at });
         true
     }
 }
 
-fn now_of(step: &Step) -> Now {
-    Now { instant: step.now.into_std(), wall: step.earliest }
+fn now_of(batch: &CallBatch) -> Now {
+    Now { instant: batch.now.into_std(), wall: batch.earliest }
 }
 
 fn summary_of_broken(id: QueueId, error: InvalidEvent) -> Summary {

@@ -14,16 +14,16 @@
 //! | `machine` | the queues of the partition, and their transactions |
 //! | `hosted` | one queue: its calls, and who waits for it |
 //! | `sources`, `members` | the partitions that it reads; Kafka's share consumers |
-//! | `looks` | the limit for calls that visit all records |
+//! | `query_limiter` | the limit for calls that visit all records |
 //! | `log` | the records of the partition, their replay, and checkpoints |
 //! | [`calls`] | the calls and their replies |
 
 pub mod calls;
 mod hosted;
 mod log;
-mod looks;
 mod machine;
 mod members;
+mod query_limiter;
 mod snapshots;
 mod sources;
 

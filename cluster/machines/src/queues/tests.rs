@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use tidegate_model::metadata::queue::{Order, QueueId, QueueRules};
 use tidegate_model::queues::{
-    Now, Priority, Queue, QueueLimits, Receive, Scan, ScannedRecord, SourceId, State, Verdict,
+    AckType, Now, Priority, Queue, QueueLimits, Receive, Scan, ScannedRecord, SourceId, State,
 };
 use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
 use uuid::Uuid;
@@ -33,7 +33,7 @@ fn queue(keys: usize) -> Queue {
         // Ready records would stop the scan.
         due: (at >= 100).then(|| Timestamp::from_millis(1 << 40)),
         expires: None,
-        dies_of: None,
+        dead_reason: None,
     };
     for start in (0..keys).step_by(10_000) {
         let records = Vec::from_iter((start..keys.min(start + 10_000)).map(record));
@@ -47,7 +47,7 @@ fn finish_one(queue: &mut Queue) {
     let request =
         Receive { holder: "w", request: None, max_records: 1, per_key: 1, lease_ms: 100, isolates_failures: false };
     let grant = queue.receive(request, |_| true);
-    queue.settle(grant[0].receipt, Verdict::Ack, None);
+    queue.settle(grant[0].receipt, AckType::Ack, None);
 }
 
 fn replay(records: &[LogRecord]) -> Replay {

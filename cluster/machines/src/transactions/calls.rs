@@ -28,7 +28,7 @@ pub enum Call {
     /// Returns `Granted`, or `Stepped` for a copy of the last step.
     BeginStep { id: TransactionId, access: Access, number: u32, write: Write },
     /// Without `written`, the step has appended nothing. The step of a single request commits, and returns `Ended`.
-    EndStep { id: TransactionId, attempt: u64, written: Option<Written> },
+    EndStep { id: TransactionId, attempt: u64, written: Option<WrittenStep> },
     /// Aborts. `is_settled` says that no append of the step is still on its way.
     FailStep { id: TransactionId, is_settled: bool },
     /// Returns `Ended`.
@@ -91,13 +91,13 @@ pub enum KafkaCall {
     },
     /// Checks that the open transaction has these partitions.
     Verify { producer: ProducerEpoch, partitions: Vec<PartitionRef> },
-    /// A client that keeps its epoch gets `Seal`, unless `sealed` is the result of the latest one.
-    End { producer: ProducerEpoch, outcome: Outcome, keeps_epoch: bool, sealed: Option<Sealed> },
+    /// A client that keeps its epoch gets `RevokeGuards`, unless `revoked` is the result of the latest one.
+    End { producer: ProducerEpoch, outcome: Outcome, keeps_epoch: bool, revoked: Option<GuardsRevoked> },
 }
 
-/// The result of [`Reply::Seal`].
+/// The result of [`Reply::RevokeGuards`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Sealed {
+pub struct GuardsRevoked {
     pub round: u64,
     /// Where the transaction has begun, in each partition that has a batch of it.
     pub first_offsets: Vec<(PartitionRef, Offset)>,
@@ -132,7 +132,7 @@ pub enum Reply {
     },
     Producer(ProducerEpoch),
     /// The caller has to seal these partitions, and to repeat its call with the result.
-    Seal {
+    RevokeGuards {
         round: u64,
         partitions: Vec<PartitionRef>,
     },
@@ -263,7 +263,7 @@ impl Write {
 
 /// A step whose appends are all acknowledged.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Written {
+pub struct WrittenStep {
     /// The offsets of each batch.
     pub offsets: Vec<Range<Offset>>,
     pub durability: Durability,

@@ -95,16 +95,16 @@ impl Keys {
     /// Lets the time between two replayed records pass. Otherwise the expired keys of the log would take all room.
     pub(super) fn note_record(&mut self, written_at: Timestamp) {
         let before = self.last_record_at.replace(written_at).unwrap_or(written_at);
-        self.pass(age(before, written_at).min(GAP_MAX));
+        self.advance(age(before, written_at).min(GAP_MAX));
     }
 
     /// Lets the time since the last tick pass.
     pub(super) fn tick(&mut self, now: Instant) {
         let before = self.last_tick.replace(now).unwrap_or(now);
-        self.pass(now.saturating_duration_since(before));
+        self.advance(now.saturating_duration_since(before));
     }
 
-    fn pass(&mut self, time: Duration) {
+    fn advance(&mut self, time: Duration) {
         let before = self.elapsed.as_secs();
         self.elapsed += time;
         let second = self.elapsed.as_secs();

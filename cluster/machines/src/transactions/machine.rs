@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::calls::{Call, Reply};
-use super::decisions::{Decision, Ending, Step, Transactions};
+use super::decisions::{CallBatch, Decision, PendingMarkers, Transactions};
 use super::log_record::LogRecord;
 use crate::coordinator::wire::WireError;
 use crate::coordinator::{Answer, InternalTopic, StateMachine};
@@ -63,7 +63,7 @@ impl StateMachine for TransactionCoordinator {
     type Call = Call;
     type Reply = Reply;
     type Record = LogRecord;
-    type Effect = Ending;
+    type Effect = PendingMarkers;
 
     fn leading(partition: PartitionIndex, epoch: LeaderEpoch) -> Self {
         let (high, low) = Uuid::new_v4().as_u64_pair();
@@ -82,16 +82,16 @@ impl StateMachine for TransactionCoordinator {
         self.transactions.replay(record.key.unwrap_or_default(), record.value)
     }
 
-    fn begin(&mut self, _: Arc<MetadataImage>, step: &mut Step) {
-        self.transactions.begin(step);
+    fn begin(&mut self, _: Arc<MetadataImage>, batch: &mut CallBatch) {
+        self.transactions.begin(batch);
     }
 
-    fn refresh(&mut self, image: Arc<MetadataImage>, step: &mut Step) {
-        self.transactions.refresh(&image, step);
+    fn refresh(&mut self, image: Arc<MetadataImage>, batch: &mut CallBatch) {
+        self.transactions.refresh(&image, batch);
     }
 
-    fn answer(&mut self, call: Call, step: &mut Step) -> Result<Answer<Reply>, Error> {
-        let decision = self.transactions.answer(call, step);
+    fn answer(&mut self, call: Call, batch: &mut CallBatch) -> Result<Answer<Reply>, Error> {
+        let decision = self.transactions.answer(call, batch);
         for woken in self.transactions.woken.drain(..) {
             for Waiter { sender, reply } in self.waiting.remove(&woken.name).unwrap_or_default() {
                 let _ = sender.send(reply.when(&woken));
@@ -107,7 +107,7 @@ impl StateMachine for TransactionCoordinator {
         Ok(Answer::Later { reply: later, at_most: REPLY_WAIT, otherwise: reply })
     }
 
-    fn take_effects(&mut self) -> Vec<Ending> {
+    fn take_effects(&mut self) -> Vec<PendingMarkers> {
         std::mem::take(&mut self.transactions.endings)
     }
 
@@ -115,8 +115,8 @@ impl StateMachine for TransactionCoordinator {
         true
     }
 
-    fn expire(&mut self, step: &mut Step) {
-        self.transactions.expire(step);
+    fn expire(&mut self, batch: &mut CallBatch) {
+        self.transactions.expire(batch);
     }
 
     fn next_check(&self) -> Option<Instant> {

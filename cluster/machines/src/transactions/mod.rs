@@ -29,13 +29,13 @@ mod producers;
 mod state;
 
 pub use self::calls::{
-    Access, Begin, Call, Ended, KafkaCall, OpenInPartition, OwnerUsage, PlannedBatch, PlannedOffsets, Reply,
-    RequestKey, Sealed, Write, Written,
+    Access, Begin, Call, Ended, GuardsRevoked, KafkaCall, OpenInPartition, OwnerUsage, PlannedBatch, PlannedOffsets,
+    Reply, RequestKey, Write, WrittenStep,
 };
 pub use self::calls::{
     ClientConnection, NameDescription, NamedProducer, TransactionDescription, TransactionPartition, TransactionState,
 };
-pub use self::decisions::Ending;
+pub use self::decisions::PendingMarkers;
 pub use self::fences::Fences;
 pub use self::keys::WINDOW;
 pub use self::machine::{TRANSACTIONS_TOPIC, TransactionCoordinator};

@@ -27,12 +27,12 @@ pub(super) struct Outcomes {
 
 #[derive(Debug, Clone, Default)]
 struct OwnerQueue {
-    oldest_first: VecDeque<Remembered>,
+    oldest_first: VecDeque<RetainedOutcome>,
     bytes: usize,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Remembered {
+struct RetainedOutcome {
     id: TransactionId,
     /// `None` during the replay.
     until: Option<Instant>,
@@ -75,7 +75,7 @@ impl Outcomes {
         }
 
         let queue = self.owners.entry(ended.owner.clone()).or_default();
-        queue.oldest_first.push_back(Remembered { id, until: now.map(|now| now + WINDOW) });
+        queue.oldest_first.push_back(RetainedOutcome { id, until: now.map(|now| now + WINDOW) });
         queue.bytes += bytes_of(&ended);
         self.bytes += bytes_of(&ended);
         if let Some(key) = key {

@@ -13,7 +13,8 @@ use tidegate_types::{GroupId, Offset, Outcome, ProducerEpoch, Timestamp, Transac
 use tokio::time::Instant;
 
 use super::calls::{
-    Ended, NameDescription, RequestKey, TransactionDescription, TransactionPartition, TransactionState, Write, Written,
+    Ended, NameDescription, RequestKey, TransactionDescription, TransactionPartition, TransactionState, Write,
+    WrittenStep,
 };
 
 /// The partitions with records of one transaction. It can have as many groups.
@@ -89,7 +90,7 @@ pub(super) struct Transaction {
     /// Whether the next transaction has the same epoch, as with Kafka's clients before KIP-890.
     pub(super) keeps_epoch: bool,
     /// The round in which its partitions are sealed, unless one has asked for a pass since. It is not recorded.
-    pub(super) seal_round: Option<u64>,
+    pub(super) revocation_round: Option<u64>,
     /// Those of `__consumer_offsets` too.
     pub(super) partitions: BTreeMap<PartitionRef, Participant>,
     pub(super) groups: BTreeSet<GroupId>,
@@ -244,7 +245,7 @@ impl Transaction {
             deadline: None,
             reason: None,
             keeps_epoch: false,
-            seal_round: None,
+            revocation_round: None,
             partitions: BTreeMap::new(),
             groups: BTreeSet::new(),
             steps: 0,
@@ -306,7 +307,7 @@ impl Transaction {
         self.writing = Some(write);
     }
 
-    pub(super) fn end_step(&mut self, written: Option<Written>) {
+    pub(super) fn end_step(&mut self, written: Option<WrittenStep>) {
         let Some((write, written)) = self.writing.take().zip(written) else { return };
         for (batch, offsets) in write.batches.into_iter().zip(written.offsets) {
             let participant = self.partitions.entry(batch.of).or_default();

@@ -188,7 +188,7 @@ pub enum Error {
     ClusterChangeRefused(String),
     /// The node has lost its standing, so its answers might be out of date; nothing was written.
     #[error("the voters of the cluster do not confirm this node, so it serves no requests")]
-    Unconfirmed,
+    NodeLeaseExpired,
     /// The partition was chosen for a request with an `Idempotency-Key` before partitions were added. It has written
     /// nothing, because a retry may have gone to another partition.
     #[error("partitions were added to the topic while the request was on its way")]
@@ -296,7 +296,7 @@ impl Error {
             Self::ReassignmentNotFound => ErrorCode::ReassignmentNotFound,
             Self::ReassignmentInProgress(_) => ErrorCode::ReassignmentInProgress,
             Self::ClusterChangeRefused(_) => ErrorCode::ClusterChangeRefused,
-            Self::Unconfirmed => ErrorCode::NodeUnconfirmed,
+            Self::NodeLeaseExpired => ErrorCode::NodeLeaseExpired,
             Self::Draining => ErrorCode::Draining,
             Self::WriteTimeout | Self::WriteOutcomeUnknown => ErrorCode::WriteTimeout,
             Self::Storage(error) => error.code(),

@@ -75,7 +75,7 @@ impl RetiredNames {
 #[serde(default)]
 pub struct Removed {
     /// The offset after the last tombstone that any replica has removed.
-    pub tombstone_floor: Offset,
+    pub tombstone_horizon: Offset,
     /// That tombstone; `None` if it was removed before a restore.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_tombstone: Option<Tombstone>,
@@ -154,12 +154,12 @@ impl TopicHistory {
     /// The offset after the last removed tombstone or hole.
     pub fn removed_end(&self, partition: PartitionIndex) -> Offset {
         let last_hole = self.holes(partition, Offset::ZERO).last();
-        last_hole.map_or(Offset::ZERO, |hole| hole.end).max(self.tombstone_floor(partition))
+        last_hole.map_or(Offset::ZERO, |hole| hole.end).max(self.tombstone_horizon(partition))
     }
 
-    /// As [`Removed::tombstone_floor`].
-    pub fn tombstone_floor(&self, partition: PartitionIndex) -> Offset {
-        self.removed.get(&partition).map_or(Offset::ZERO, |removed| removed.tombstone_floor)
+    /// As [`Removed::tombstone_horizon`].
+    pub fn tombstone_horizon(&self, partition: PartitionIndex) -> Offset {
+        self.removed.get(&partition).map_or(Offset::ZERO, |removed| removed.tombstone_horizon)
     }
 
     /// The holes of a partition that end after `from`.
@@ -177,14 +177,14 @@ impl TopicHistory {
     /// notice their removal.
     pub fn remove_tombstones(&mut self, partition: PartitionIndex, last: Tombstone) {
         if !self.covers(partition, last) {
-            let floor = last.offset.max(self.tombstone_floor(partition)).checked_add(1).unwrap_or(Offset::MAX);
-            self.raise_floor(partition, floor).last_tombstone = Some(last);
+            let horizon = last.offset.max(self.tombstone_horizon(partition)).checked_add(1).unwrap_or(Offset::MAX);
+            self.raise_horizon(partition, horizon).last_tombstone = Some(last);
         }
     }
 
-    pub fn raise_floor(&mut self, partition: PartitionIndex, floor: Offset) -> &mut Removed {
+    pub fn raise_horizon(&mut self, partition: PartitionIndex, horizon: Offset) -> &mut Removed {
         let removed = self.removed.entry(partition).or_default();
-        removed.tombstone_floor = removed.tombstone_floor.max(floor);
+        removed.tombstone_horizon = removed.tombstone_horizon.max(horizon);
         removed
     }
 }
@@ -220,17 +220,17 @@ mod tests {
 
     /// Three replicas remove the same tombstones. Then the log loses its end, and a new tombstone is removed.
     #[test]
-    fn each_new_removal_raises_the_floor() {
+    fn each_new_removal_raises_the_horizon() {
         let partition = PartitionIndex::new(0);
         let mut history = TopicHistory::default();
-        for (epoch, offset, floor) in
+        for (epoch, offset, horizon) in
             [(0, 999, 1_000), (0, 999, 1_000), (0, 7, 1_000), (1, 600, 1_001), (1, 600, 1_001)]
         {
             history.remove_tombstones(
                 partition,
                 Tombstone { epoch: LeaderEpoch::new(epoch), offset: Offset::new(offset).unwrap() },
             );
-            assert_eq!(history.tombstone_floor(partition).get(), floor);
+            assert_eq!(history.tombstone_horizon(partition).get(), horizon);
         }
     }
 

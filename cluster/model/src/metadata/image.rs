@@ -12,7 +12,7 @@ use tidegate_types::{
     cluster_config,
 };
 
-use super::evidence::Evidence;
+use super::election::ElectionState;
 pub use super::growth::Growth;
 use super::history::{RetiredNames, TopicHistory};
 pub use super::node::{KafkaAddress, Node, NodeProcess, NodeState, Roles};
@@ -22,7 +22,7 @@ use super::queue::{PARTITIONS_PER_QUEUE, QUEUES_MAX, QueueDefinition};
 pub use super::secret::ClusterSecret;
 use crate::security::principal::Principal;
 use crate::security::{Accounts, AuditOutbox};
-use crate::share::share;
+use crate::user_limit::user_limit;
 
 /// An image, and its position in the metadata log (`Metadata-Version` in HTTP).
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -114,7 +114,7 @@ impl MetadataImage {
         let own = self.queues.values().filter(|queue| queue.owner.as_ref() == owner);
         let held = own.map(|queue| self.queue_weight(queue)).sum();
         let free = QUEUES_MAX.saturating_sub(self.queues.values().map(|queue| self.queue_weight(queue)).sum());
-        (held, if owner.is_some() { share(held, free) } else { held + free })
+        (held, if owner.is_some() { user_limit(held, free) } else { held + free })
     }
 
     /// The number of queues for which a queue counts.
@@ -284,7 +284,7 @@ pub struct PartitionState {
     /// The move in progress. Until it ends, `replicas` has the old and the new replicas.
     pub moving: Option<Box<PartitionMove>>,
     /// What is known about the logs of the replicas.
-    pub evidence: Evidence,
+    pub election: ElectionState,
 }
 
 impl PartitionState {

@@ -11,7 +11,7 @@
 //! |---|---|
 //! | [`quorum`] | the trait, and the state of a quorum |
 //! | [`command`] | changes of the metadata: the entries of Raft's log |
-//! | [`evidence`] | what is known about the logs of replicas that have restarted |
+//! | [`election`] | what is known about the logs of replicas that have restarted |
 //! | [`image`], [`node`] | the metadata that brokers read |
 //! | `growth` | the earlier numbers of a topic's partitions |
 //! | [`history`] | removed tombstones, and the logs from which a topic was restored |
@@ -21,7 +21,7 @@
 //! | `secret` | the cluster's secret, and the ids that are derived with it |
 
 pub mod command;
-pub mod evidence;
+pub mod election;
 mod growth;
 pub mod history;
 pub mod image;

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 
 use tidegate_types::producer_id::{FIRST_ASSIGNED_EPOCH, NUMBERS_MAX, epoch_in_batch, number_of};
-use tidegate_types::{ProducerId, ProducerStamp, limits};
+use tidegate_types::{ProducerId, ProducerSequence, limits};
 
 use super::command::CommandRejection;
 use super::secret::ClusterSecret;
 use crate::security::principal::Principal;
-use crate::share::share;
+use crate::user_limit::user_limit;
 
 /// The name of a producer in the metadata and in the hash of its id. Each principal has its own names. Names have no
 /// spaces.
@@ -81,7 +81,7 @@ impl Producers {
     pub fn limit_of(&self, owner: &Principal) -> usize {
         let held = self.count_of(owner);
         let free = limits::BOUND_PRODUCERS_MAX.saturating_sub(self.names.len());
-        if *owner != Principal::ANONYMOUS { share(held, free) } else { held + free }
+        if *owner != Principal::ANONYMOUS { user_limit(held, free) } else { held + free }
     }
 
     /// The epochs of the bound names, by producer id.
@@ -199,9 +199,9 @@ impl BoundEpochs {
     }
 
     /// The current epoch of the name, if it is later than that of the stamp.
-    pub fn fence(&self, stamp: ProducerStamp) -> Option<i64> {
-        let is_unbound = matches!(ProducerId::from_i64(stamp.id), Some(ProducerId::Named(_)));
-        self.0.get(&stamp.id).copied().filter(|bound| is_unbound || stamp.epoch < epoch_in_batch(*bound))
+    pub fn fence(&self, producer: ProducerSequence) -> Option<i64> {
+        let is_unbound = matches!(ProducerId::from_i64(producer.id), Some(ProducerId::Named(_)));
+        self.0.get(&producer.id).copied().filter(|bound| is_unbound || producer.epoch < epoch_in_batch(*bound))
     }
 
     pub fn insert(&mut self, producer_id: i64, epoch: i64) {

@@ -20,7 +20,7 @@ const HAS_SOURCE: u64 = 2;
 
 /// A record in a backlog. Its offset is at most [`Offset::MAX`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Waiting {
+pub(super) struct BacklogEntry {
     pub(super) address: Address,
     pub(super) expires: Timestamp,
 }
@@ -51,7 +51,7 @@ impl Backlog {
         self.bytes.capacity()
     }
 
-    pub(super) fn push(&mut self, Waiting { address, expires }: Waiting) {
+    pub(super) fn push(&mut self, BacklogEntry { address, expires }: BacklogEntry) {
         let gap = address.offset.to_i64() - self.last.offset.to_i64();
         let zigzag = ((gap << 1) ^ (gap >> 63)).cast_unsigned();
         let has_source = address.source != self.last.source;
@@ -70,7 +70,7 @@ impl Backlog {
         self.len += 1;
     }
 
-    pub(super) fn pop(&mut self) -> Option<Waiting> {
+    pub(super) fn pop(&mut self) -> Option<BacklogEntry> {
         let mut rest = self.bytes.iter().copied();
         let first = take(&mut rest, self.previous)?;
         let used = self.bytes.len() - rest.len();
@@ -84,7 +84,7 @@ impl Backlog {
         Some(first)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = Waiting> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = BacklogEntry> {
         let mut rest = self.bytes.iter().copied();
         let mut previous = self.previous;
         std::iter::from_fn(move || take(&mut rest, previous).inspect(|record| previous = record.address))
@@ -105,7 +105,7 @@ impl Backlog {
 }
 
 /// The record after `previous`; `None` if the bytes end or are invalid.
-fn take(bytes: &mut impl Iterator<Item = u8>, previous: Address) -> Option<Waiting> {
+fn take(bytes: &mut impl Iterator<Item = u8>, previous: Address) -> Option<BacklogEntry> {
     let head = take_number(bytes)?;
     let zigzag = head >> 2;
     let gap = (zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed();
@@ -119,7 +119,7 @@ fn take(bytes: &mut impl Iterator<Item = u8>, previous: Address) -> Option<Waiti
         0 => NEVER,
         _ => Timestamp::from_millis(take_number(bytes)?.cast_signed()),
     };
-    Some(Waiting { address: Address { source, offset }, expires })
+    Some(BacklogEntry { address: Address { source, offset }, expires })
 }
 
 fn take_number(bytes: &mut impl Iterator<Item = u8>) -> Option<u64> {
@@ -134,8 +134,8 @@ fn take_number(bytes: &mut impl Iterator<Item = u8>) -> Option<u64> {
     None
 }
 
-impl FromIterator<Waiting> for Backlog {
-    fn from_iter<I: IntoIterator<Item = Waiting>>(records: I) -> Self {
+impl FromIterator<BacklogEntry> for Backlog {
+    fn from_iter<I: IntoIterator<Item = BacklogEntry>>(records: I) -> Self {
         let mut backlog = Self::default();
         records.into_iter().for_each(|record| backlog.push(record));
         backlog

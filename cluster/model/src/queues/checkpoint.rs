@@ -30,20 +30,22 @@ impl State {
         let totals = self.totals.iter().map(|(end, count)| Event::Counted { end: *end, count: *count });
         let leases = self.leases.iter().map(|(number, lease)| Event::Granted { number: *number, lease: lease.clone() });
 
-        let mut tried = Vec::from_iter(&self.tried);
-        tried.sort_unstable_by_key(|(_, tried)| tried.serial);
-        let tried = tried.into_iter().map(|(address, tried)| Event::Added { address: *address, tried: tried.clone() });
+        let mut in_flight = Vec::from_iter(&self.in_flight);
+        in_flight.sort_unstable_by_key(|(_, in_flight)| in_flight.serial);
+        let in_flight = in_flight
+            .into_iter()
+            .map(|(address, in_flight)| Event::Added { address: *address, in_flight: in_flight.clone() });
 
-        let backlogs = self.lanes.backlogs().flat_map(|(lane, backlog)| {
+        let backlogs = self.fifos.backlogs().flat_map(|(fifo, backlog)| {
             let mut rest = backlog.iter();
             std::iter::repeat_with(move || Backlog::from_iter(rest.by_ref().take(EVENT_RECORDS)))
                 .take_while(|records| !records.is_empty())
-                .map(move |records| Event::Queued { lane, records })
+                .map(move |records| Event::Queued { fifo, records })
         });
         let timers = self.timers.iter().map(Event::Delayed);
         let locks = self.locks.iter().map(|(address, id)| Event::Locked { address: *address, producer_id: Some(*id) });
         let numbers = Event::Numbered { next_lease: self.next_lease, next_serial: self.next_serial };
 
-        sources.chain(totals).chain(leases).chain(tried).chain(locks).chain(backlogs).chain(timers).chain([numbers])
+        sources.chain(totals).chain(leases).chain(in_flight).chain(locks).chain(backlogs).chain(timers).chain([numbers])
     }
 }

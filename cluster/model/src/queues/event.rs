@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use tidegate_types::{LeaderEpoch, Offset, Timestamp};
 
 use super::backlog::Backlog;
-use super::terms::{Address, End, LaneId, Lease, Loss, Mark, SourceId, SourceIndex, Stage, Timer, Tried};
+use super::terms::{Address, End, FifoId, InFlight, Lease, Loss, Mark, SourceId, SourceIndex, Stage, Timer};
 
 const VERSION: u8 = 0;
 
@@ -30,7 +30,7 @@ pub(super) enum Event {
         epoch: LeaderEpoch,
     },
     Queued {
-        lane: LaneId,
+        fifo: FifoId,
         records: Backlog,
     },
     Delayed(Timer),
@@ -41,12 +41,12 @@ pub(super) enum Event {
     },
     /// The first records of a backlog become tried ones, with the next serials.
     Taken {
-        lane: LaneId,
+        fifo: FifoId,
         count: usize,
     },
     /// The first records of a backlog leave the queue.
     Dropped {
-        lane: LaneId,
+        fifo: FifoId,
         count: usize,
     },
     /// Records leave all backlogs and timers.
@@ -56,7 +56,7 @@ pub(super) enum Event {
     },
     Added {
         address: Address,
-        tried: Tried,
+        in_flight: InFlight,
     },
     Granted {
         number: u64,

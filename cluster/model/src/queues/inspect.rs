@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use tidegate_types::{Offset, Timestamp};
 
 use super::state::State;
-use super::terms::{Address, LaneId, Mark, SourceIndex, Stage};
+use super::terms::{Address, FifoId, Mark, SourceIndex, Stage};
 
 /// With more open records, [`State::unfinished`] does not look at each.
 pub const SORTED_RECORDS_MAX: usize = 4 << 20;
@@ -21,10 +21,10 @@ pub const SORTED_RECORDS_MAX: usize = 4 << 20;
 #[expect(missing_docs, reason = "the fields of Counts have them")]
 pub enum RecordState {
     Ready,
-    Waiting,
-    Timed,
+    Blocked,
+    Delayed,
     Leased,
-    Dying,
+    DeadLettering,
 }
 
 /// What a queue knows of an open record.
@@ -45,7 +45,7 @@ pub struct OpenRecord {
 }
 
 impl OpenRecord {
-    fn untried(address: Address, state: RecordState, due: Option<Timestamp>) -> Self {
+    fn undelivered(address: Address, state: RecordState, due: Option<Timestamp>) -> Self {
         Self { address, state, failures: 0, error: None, holder: None, due }
     }
 }
@@ -53,44 +53,44 @@ impl OpenRecord {
 impl State {
     /// The first records in a state. Ready and timed ones are in the order of their delivery.
     pub fn records_in(&self, state: RecordState, most: usize) -> Vec<OpenRecord> {
-        let tried = |address: &Address| self.open_record(*address, false);
+        let in_flight = |address: &Address| self.open_record(*address, false);
         match state {
             RecordState::Ready => {
-                let ready = |lane| self.records_of(lane).take_while(|record| record.state == state);
-                self.lanes.in_turn().flat_map(ready).take(most).collect()
+                let ready = |fifo| self.records_of(fifo).take_while(|record| record.state == state);
+                self.fifos.by_rank().flat_map(ready).take(most).collect()
             }
-            RecordState::Waiting => {
-                let lanes = self.lanes.lengths().filter(|(lane, _)| lane.is_key());
-                lanes.flat_map(|(lane, _)| self.records_of(lane)).filter(|it| it.state == state).take(most).collect()
+            RecordState::Blocked => {
+                let fifos = self.fifos.lengths().filter(|(fifo, _)| fifo.is_key());
+                fifos.flat_map(|(fifo, _)| self.records_of(fifo)).filter(|it| it.state == state).take(most).collect()
             }
-            RecordState::Timed => {
+            RecordState::Delayed => {
                 let delayed = smallest(self.timers.iter(), most).into_iter();
-                let delayed = delayed.map(|timer| OpenRecord::untried(timer.address(), state, Some(timer.due)));
-                let mut timed = Vec::from_iter(delayed.chain(self.by_due_time.values().take(most).map(tried)));
-                timed.sort_by_key(|record| record.due);
-                timed.truncate(most);
-                timed
+                let delayed = delayed.map(|timer| OpenRecord::undelivered(timer.address(), state, Some(timer.due)));
+                let mut records = Vec::from_iter(delayed.chain(self.by_due_time.values().take(most).map(in_flight)));
+                records.sort_by_key(|record| record.due);
+                records.truncate(most);
+                records
             }
-            RecordState::Leased => self.by_lease.values().take(most).map(tried).collect(),
-            RecordState::Dying => self.dying.values().take(most).map(tried).collect(),
+            RecordState::Leased => self.by_lease.values().take(most).map(in_flight).collect(),
+            RecordState::DeadLettering => self.dead_lettering.values().take(most).map(in_flight).collect(),
         }
     }
 
     /// The records of the key with this hash, in their order. Those that are still delayed are left out.
     pub fn records_of_key(&self, key: NonZeroU64) -> impl Iterator<Item = OpenRecord> {
-        self.records_of(LaneId::Key(key))
+        self.records_of(FifoId::Key(key))
     }
 
     /// The first record of each of the keys with the most records, and the number of these records.
     pub fn longest_keys(&self, most: usize) -> Vec<(OpenRecord, usize)> {
-        let keys = self.lanes.lengths().filter(|(lane, _)| lane.is_key());
-        let longest = smallest(keys.map(|(lane, length)| (Reverse(length), lane)), most).into_iter();
-        longest.filter_map(|(Reverse(length), lane)| Some((self.records_of(lane).next()?, length))).collect()
+        let keys = self.fifos.lengths().filter(|(fifo, _)| fifo.is_key());
+        let longest = smallest(keys.map(|(fifo, length)| (Reverse(length), fifo)), most).into_iter();
+        longest.filter_map(|(Reverse(length), fifo)| Some((self.records_of(fifo).next()?, length))).collect()
     }
 
     /// The next ready record of each priority.
     pub fn next_ready(&self) -> Vec<Address> {
-        let firsts = self.lanes.first_of_each_priority().filter_map(|lane| self.records_of(lane).next());
+        let firsts = self.fifos.first_of_each_priority().filter_map(|fifo| self.records_of(fifo).next());
         firsts.map(|record| record.address).collect()
     }
 
@@ -114,9 +114,9 @@ impl State {
             let rest = self.lowest_needed().into_iter().map(|(source, from)| (source, from..self.known_end(source)));
             rest.filter(|(_, rest)| !rest.is_empty()).for_each(|(of, rest)| all.entry(of).or_default().insert(rest));
         } else {
-            let waiting = self.lanes.backlogs().flat_map(|(_, backlog)| backlog.iter()).map(|record| record.address);
+            let waiting = self.fifos.backlogs().flat_map(|(_, backlog)| backlog.iter()).map(|record| record.address);
             let delayed = self.timers.iter().map(|timer| timer.address());
-            let mut open = Vec::from_iter(waiting.chain(delayed).chain(self.tried.keys().copied()));
+            let mut open = Vec::from_iter(waiting.chain(delayed).chain(self.in_flight.keys().copied()));
             open.sort_unstable();
             for run in open.chunk_by(|one, next| one.source == next.source && one.offset.next() == next.offset) {
                 all.entry(run[0].source).or_default().insert(run[0].offset..run[run.len() - 1].offset.next());
@@ -125,25 +125,26 @@ impl State {
         all.into_iter().map(|(source, ranges)| (source, coarsened(&Vec::from_iter(ranges), most))).collect()
     }
 
-    fn records_of(&self, lane: LaneId) -> impl Iterator<Item = OpenRecord> {
-        let held = self.lanes.held(lane, 0).map(|held| held.address);
-        let all = held.chain(self.lanes.backlog(lane).map(|record| record.address));
-        all.enumerate().map(move |(place, address)| self.open_record(address, lane.is_key() && place > 0))
+    fn records_of(&self, fifo: FifoId) -> impl Iterator<Item = OpenRecord> {
+        let held = self.fifos.held(fifo, 0).map(|held| held.address);
+        let all = held.chain(self.fifos.backlog(fifo).map(|record| record.address));
+        all.enumerate().map(move |(place, address)| self.open_record(address, fifo.is_key() && place > 0))
     }
 
     fn open_record(&self, address: Address, is_behind: bool) -> OpenRecord {
-        let idle = if is_behind { RecordState::Waiting } else { RecordState::Ready };
-        let Some(tried) = self.tried.get(&address) else { return OpenRecord::untried(address, idle, None) };
+        let idle = if is_behind { RecordState::Blocked } else { RecordState::Ready };
+        let Some(in_flight) = self.in_flight.get(&address) else { return OpenRecord::undelivered(address, idle, None) };
 
-        let (state, due) = match tried.stage {
+        let (state, due) = match in_flight.stage {
             Stage::Ready => (idle, None),
             Stage::Leased { .. } => (RecordState::Leased, None),
-            Stage::Timed { due } => (RecordState::Timed, Some(due)),
-            Stage::Dying { .. } => (RecordState::Dying, None),
+            Stage::Delayed { due } => (RecordState::Delayed, Some(due)),
+            Stage::DeadLettering { .. } => (RecordState::DeadLettering, None),
         };
-        let lease = tried.lease.filter(|_| state == RecordState::Leased).and_then(|number| self.leases.get(&number));
+        let lease =
+            in_flight.lease.filter(|_| state == RecordState::Leased).and_then(|number| self.leases.get(&number));
         let holder = lease.map(|lease| lease.holder.clone());
-        OpenRecord { address, state, failures: tried.failures, error: tried.error.clone(), holder, due }
+        OpenRecord { address, state, failures: in_flight.failures, error: in_flight.error.clone(), holder, due }
     }
 }
 

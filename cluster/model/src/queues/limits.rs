@@ -10,11 +10,11 @@ pub struct QueueLimits {
     /// The records that are leased.
     pub leased: usize,
     /// The records that are leased, have failed, or wait for their dead letter. Each takes up to 500 bytes.
-    pub tried: usize,
+    pub in_flight: usize,
 }
 
 impl Default for QueueLimits {
     fn default() -> Self {
-        Self { ready: 10_000, waiting_bytes: 192 << 20, leased: 100_000, tried: 128 << 10 }
+        Self { ready: 10_000, waiting_bytes: 192 << 20, leased: 100_000, in_flight: 128 << 10 }
     }
 }

@@ -1,9 +1,9 @@
 //! The state of a queue. Records stay in their topics; a queue knows only which of them are still open.
 //!
 //! ```text
-//! unread ─scan─> timed ─due─> waiting ─its key is free─> ready ─receive─> leased ─ack─> (no state)
-//!                  ^─────────────── a failure: nack, or the lease has run out ───┤
-//!                            reject, or the last failure ─> dying ─dead letter written─> (no state)
+//! unread ─scan─> delayed ─due─> blocked ─its key is free─> ready ─receive─> leased ─ack─> (no state)
+//!                   ^──────────────── a failure: nack, or the lease has run out ───┤
+//!                              reject, or the last failure ─> dead_lettering ─dead letter written─> (no state)
 //! ```
 //!
 //! A [`Queue`] has no clock and does no I/O. Each decision changes its state by [`Events`] alone, and a replay of these
@@ -15,14 +15,14 @@
 //! | `scan`, `receive`, `settle` | the decisions: what enters, what a worker gets, and what its answer does |
 //! | `queue` | what they share: time, rules, limits, and the events of a step |
 //! | `checkpoint`, `state`, `event` | the state as events; applying an event; the stored format |
-//! | `lanes`, `backlog`, `timers` | which record is next; waiting records in a few bytes each; delayed ones |
+//! | `fifos`, `backlog`, `timers` | which record is next; waiting records in a few bytes each; delayed ones |
 //! | `terms`, `limits` | addresses, stages and counts; what a node allows |
 
 mod backlog;
 mod checkpoint;
 pub mod event;
+mod fifos;
 pub mod inspect;
-mod lanes;
 pub mod limits;
 pub mod queue;
 pub mod receive;
@@ -41,7 +41,7 @@ pub use self::limits::QueueLimits;
 pub use self::queue::{Limit, Now, Queue, shortened};
 pub use self::receive::{Delivery, Grant, Receive};
 pub use self::scan::{DeadLetterChoice, Refusal, Scan, ScannedRecord};
-pub use self::settle::{DeadLetter, Outcome, Receipt, Verdict};
+pub use self::settle::{AckType, DeadLetter, Outcome, Receipt};
 pub use self::state::State;
 pub use self::terms::{Address, Counts, DeadReason, End, Loss, Priority, SourceId, SourceIndex, Totals};
 pub use crate::metadata::queue::{

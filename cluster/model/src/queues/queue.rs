@@ -37,7 +37,7 @@ pub enum Limit {
     /// No lease begins.
     Leased,
     /// No record is scanned, and only records that have been leased before are leased.
-    Tried,
+    InFlight,
 }
 
 /// Decides the calls of one queue. An answer may leave only when the events up to it are stored.
@@ -101,7 +101,7 @@ impl Queue {
         let limits = [
             (Limit::WaitingBytes, !self.has_waiting_room()),
             (Limit::Leased, self.lease_room() == 0),
-            (Limit::Tried, self.tried_room() == 0),
+            (Limit::InFlight, self.in_flight_room() == 0),
         ];
         limits.into_iter().filter_map(|(limit, is_reached)| is_reached.then_some(limit))
     }
@@ -137,13 +137,13 @@ impl Queue {
         self.limits.leased.saturating_sub(self.state.by_lease.len())
     }
 
-    pub(super) fn tried_room(&self) -> usize {
-        self.limits.tried.saturating_sub(self.state.tried.len())
+    pub(super) fn in_flight_room(&self) -> usize {
+        self.limits.in_flight.saturating_sub(self.state.in_flight.len())
     }
 
     /// The lane of a key takes more memory than a timer. But a full queue has to be able to drain.
     pub(super) fn may_end_timers(&self) -> bool {
-        self.rules.order != Order::Key || self.has_waiting_room() || self.state.lanes.ready() < self.limits.ready
+        self.rules.order != Order::Key || self.has_waiting_room() || self.state.fifos.ready() < self.limits.ready
     }
 
     pub(super) fn emit(&mut self, event: Event) {
@@ -170,12 +170,12 @@ impl Queue {
 
     /// Lets the lease of a record run from now on, if it has one. A lease does not run during a transaction.
     pub(super) fn renew(&mut self, address: Address) {
-        if let Some(tried) = self.state.tried.get(&address)
-            && let Stage::Leased { length_ms } = tried.stage
+        if let Some(in_flight) = self.state.in_flight.get(&address)
+            && let Stage::Leased { length_ms } = in_flight.stage
             && !self.state.locks.contains_key(&address)
         {
             let at = self.now.instant + Duration::from_millis(length_ms.into());
-            self.deadlines.insert(Deadline { at, serial: tried.serial, address });
+            self.deadlines.insert(Deadline { at, serial: in_flight.serial, address });
         } else {
             self.deadlines.remove(address);
         }

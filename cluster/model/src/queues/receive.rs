@@ -6,12 +6,12 @@ use tidegate_types::Timestamp;
 use super::event::Event;
 use super::queue::{ENDS_MAX, Queue, shortened};
 use super::settle::Receipt;
-use super::terms::{Address, DeadReason, End, LaneId, Lease, SourceIndex, Stage, Tried};
+use super::terms::{Address, DeadReason, End, FifoId, InFlight, Lease, SourceIndex, Stage};
 use crate::metadata::queue::OnExpiry;
 
 /// After so many leases have run out, a record is delivered alone. If it kills its workers, it takes no other record
 /// to the dead letters.
-const TIMEOUTS_IN_COMPANY: u32 = 2;
+const TIMEOUTS_BEFORE_ISOLATION: u32 = 2;
 /// The timers that join their lanes between two looks at the memory.
 const TIMERS_AT_ONCE: usize = 256;
 
@@ -46,9 +46,9 @@ pub type Grant = Vec<Delivery>;
 
 /// What one lane gives.
 #[derive(Debug, Default)]
-struct Pick {
-    tried: Vec<Address>,
-    untried: Vec<Address>,
+struct Selection {
+    in_flight: Vec<Address>,
+    undelivered: Vec<Address>,
     /// Whether the lease takes no further record.
     is_last: bool,
 }
@@ -71,18 +71,19 @@ impl Queue {
         let number = self.state.next_lease;
         let mut room = request.max_records.min(self.lease_room());
         let mut passed = None;
-        while let Some((turn, lane)) = self.state.lanes.next_turn(passed).filter(|_| room > 0 && self.may_emit_more()) {
-            passed = Some(turn);
-            self.expire_front(lane);
+        while let Some((rank, fifo)) = self.state.fifos.next_rank(passed).filter(|_| room > 0 && self.may_emit_more()) {
+            passed = Some(rank);
+            self.expire_front(fifo);
 
             let is_first = number == self.state.next_lease;
-            let most = if lane.is_key() { room.min(self.per_key(request)) } else { room };
-            let Pick { tried, untried, is_last } = self.pick(lane, most, is_first, request.isolates_failures, &may_use);
-            if !untried.is_empty() {
-                self.emit(Event::Taken { lane, count: untried.len() });
+            let most = if fifo.is_key() { room.min(self.per_key(request)) } else { room };
+            let Selection { in_flight, undelivered, is_last } =
+                self.pick(fifo, most, is_first, request.isolates_failures, &may_use);
+            if !undelivered.is_empty() {
+                self.emit(Event::Taken { fifo, count: undelivered.len() });
             }
 
-            let records = [tried, untried].concat();
+            let records = [in_flight, undelivered].concat();
             room = if is_last { 0 } else { room - records.len() };
             if records.is_empty() {
                 continue;
@@ -115,21 +116,21 @@ impl Queue {
     /// Ends the expired records that are next in their lanes. A queue without workers drains this way.
     pub fn expire_records(&mut self) {
         let mut passed = None;
-        while let Some((turn, lane)) = self.state.lanes.next_turn(passed).filter(|_| self.may_emit_more()) {
-            passed = Some(turn);
-            self.expire_front(lane);
+        while let Some((rank, fifo)) = self.state.fifos.next_rank(passed).filter(|_| self.may_emit_more()) {
+            passed = Some(rank);
+            self.expire_front(fifo);
         }
     }
 
     /// A key that gets stuck keeps all its tried records, so these may take only half of the room.
     fn per_key(&self, request: Receive<'_>) -> usize {
-        if self.tried_room() > self.limits.tried / 2 { request.per_key } else { 1 }
+        if self.in_flight_room() > self.limits.in_flight / 2 { request.per_key } else { 1 }
     }
 
     fn grant(&self, lease: u64) -> Grant {
         let delivery = |address| Delivery {
             receipt: Receipt { address, lease },
-            number: self.state.tried[&address].failures.saturating_add(1),
+            number: self.state.in_flight[&address].failures.saturating_add(1),
         };
         self.state.leased(lease).map(delivery).collect()
     }
@@ -137,36 +138,36 @@ impl Queue {
     /// Up to `most` records from the front of a lane. No record is passed over.
     fn pick(
         &self,
-        lane: LaneId,
+        fifo: FifoId,
         most: usize,
         is_first: bool,
         isolates_failures: bool,
         may_use: impl Fn(SourceIndex) -> bool,
-    ) -> Pick {
+    ) -> Selection {
         let is_usable = |address: Address, expires| may_use(address.source) && !self.has_expired(expires);
-        let mut pick = Pick::default();
+        let mut pick = Selection::default();
 
-        for held in self.state.lanes.held(lane, 0) {
-            let tried = &self.state.tried[&held.address];
-            if pick.tried.len() == most || !held.is_ready || !is_usable(held.address, tried.expires) {
+        for held in self.state.fifos.held(fifo, 0) {
+            let in_flight = &self.state.in_flight[&held.address];
+            if pick.in_flight.len() == most || !held.is_ready || !is_usable(held.address, in_flight.expires) {
                 return pick;
             }
-            if self.goes_alone(tried) || (isolates_failures && tried.failures > 0) {
-                let is_alone = is_first && pick.tried.is_empty();
-                pick.tried.extend(is_alone.then_some(held.address));
-                return Pick { is_last: true, ..pick };
+            if self.needs_isolation(in_flight) || (isolates_failures && in_flight.failures > 0) {
+                let is_alone = is_first && pick.in_flight.is_empty();
+                pick.in_flight.extend(is_alone.then_some(held.address));
+                return Selection { is_last: true, ..pick };
             }
-            pick.tried.push(held.address);
+            pick.in_flight.push(held.address);
         }
 
-        let backlog = self.state.lanes.backlog(lane).take(self.tried_room().min(most - pick.tried.len()));
+        let backlog = self.state.fifos.backlog(fifo).take(self.in_flight_room().min(most - pick.in_flight.len()));
         let usable = backlog.take_while(|record| is_usable(record.address, record.expires));
-        Pick { untried: usable.map(|record| record.address).collect(), ..pick }
+        Selection { undelivered: usable.map(|record| record.address).collect(), ..pick }
     }
 
-    fn goes_alone(&self, tried: &Tried) -> bool {
-        let is_last_chance = self.rules.max_deliveries.is_some_and(|most| tried.failures >= most.saturating_sub(1));
-        tried.timeouts >= if is_last_chance { 1 } else { TIMEOUTS_IN_COMPANY }
+    fn needs_isolation(&self, in_flight: &InFlight) -> bool {
+        let is_last_chance = self.rules.max_deliveries.is_some_and(|most| in_flight.failures >= most.saturating_sub(1));
+        in_flight.timeouts >= if is_last_chance { 1 } else { TIMEOUTS_BEFORE_ISOLATION }
     }
 
     fn has_expired(&self, expires: Timestamp) -> bool {
@@ -174,35 +175,35 @@ impl Queue {
     }
 
     /// Ends the expired records at the front of a lane.
-    fn expire_front(&mut self, lane: LaneId) {
+    fn expire_front(&mut self, fifo: FifoId) {
         while self.may_emit_more() {
-            let first = self.state.lanes.held(lane, 0).next();
+            let first = self.state.fifos.held(fifo, 0).next();
             match first {
-                Some(held) if held.is_ready && self.has_expired(self.state.tried[&held.address].expires) => {
+                Some(held) if held.is_ready && self.has_expired(self.state.in_flight[&held.address].expires) => {
                     self.expire(held.address);
                 }
-                None if self.expire_untried(lane) => {}
+                None if self.expire_undelivered(fifo) => {}
                 _ => return,
             }
         }
     }
 
     /// Returns whether the backlog has become shorter.
-    fn expire_untried(&mut self, lane: LaneId) -> bool {
-        let mut expired = self.state.lanes.backlog(lane).take_while(|record| self.has_expired(record.expires));
+    fn expire_undelivered(&mut self, fifo: FifoId) -> bool {
+        let mut expired = self.state.fifos.backlog(fifo).take_while(|record| self.has_expired(record.expires));
         let Some(first) = expired.next() else { return false };
 
         if self.rules.on_expiry == OnExpiry::Count {
             let count = 1 + expired.count();
-            self.emit(Event::Dropped { lane, count });
+            self.emit(Event::Dropped { fifo, count });
             self.count(End::Expired, count as u64);
             return true;
         }
 
         drop(expired);
-        let has_room = self.tried_room() > 0;
+        let has_room = self.in_flight_room() > 0;
         if has_room {
-            self.emit(Event::Taken { lane, count: 1 });
+            self.emit(Event::Taken { fifo, count: 1 });
             self.expire(first.address);
         }
         has_room
@@ -211,7 +212,9 @@ impl Queue {
     fn expire(&mut self, address: Address) {
         self.emit(match self.rules.on_expiry {
             OnExpiry::Count => Event::Finished { address, end: End::Expired },
-            OnExpiry::DeadLetter => Event::Moved { address, stage: Stage::Dying { reason: DeadReason::Expired } },
+            OnExpiry::DeadLetter => {
+                Event::Moved { address, stage: Stage::DeadLettering { reason: DeadReason::Expired } }
+            }
         });
     }
 }

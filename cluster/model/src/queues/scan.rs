@@ -8,18 +8,18 @@ use rangemap::RangeSet;
 use serde::{Deserialize, Serialize};
 use tidegate_types::{LeaderEpoch, Offset, Timestamp};
 
-use super::backlog::{Backlog, Waiting};
+use super::backlog::{Backlog, BacklogEntry};
 use super::event::Event;
 use super::queue::Queue;
 use super::state::lowest_of_each;
 use super::terms::{
-    Address, DeadReason, End, LaneId, Mark, NEVER, Priority, SourceId, SourceIndex, Stage, Timer, Tried,
+    Address, DeadReason, End, FifoId, InFlight, Mark, NEVER, Priority, SourceId, SourceIndex, Stage, Timer,
 };
 use crate::error::QueueError;
 use crate::metadata::queue::Order;
 
 /// Each source may have a hundredth of the ready records, also if there are more sources.
-const READY_SHARES_MAX: usize = 100;
+const READY_DIVISOR_MAX: usize = 100;
 /// The ranges of dead letters that have been chosen one by one.
 const CHOSEN_RANGES_MAX: usize = 10_000;
 
@@ -37,7 +37,7 @@ pub struct ScannedRecord {
     /// It is not delivered from this time on.
     pub expires: Option<Timestamp>,
     /// Why it becomes a dead letter without a delivery.
-    pub dies_of: Option<DeadReason>,
+    pub dead_reason: Option<DeadReason>,
 }
 
 /// What was read from a source.
@@ -100,14 +100,14 @@ impl Queue {
     /// The offsets that the next scan of a source should read; `None` while the queue needs no more of its records.
     /// Records behind another one of their key are not ready, so a stuck key does not stop the scans.
     pub fn wanted(&self, source: SourceIndex) -> Option<Range<Offset>> {
-        let share = self.limits.ready.div_ceil(self.state.sources.len().clamp(1, READY_SHARES_MAX));
-        let has_room = self.has_room() && self.state.lanes.urgent(source) < share;
+        let per_source = self.limits.ready.div_ceil(self.state.sources.len().clamp(1, READY_DIVISOR_MAX));
+        let has_room = self.has_room() && self.state.fifos.urgent(source) < per_source;
         self.state.unread(source).filter(|_| has_room)
     }
 
     /// Whether the queue as a whole may read more records.
     pub fn has_room(&self) -> bool {
-        self.has_waiting_room() && self.tried_room() > 0
+        self.has_waiting_room() && self.in_flight_room() > 0
     }
 
     /// The leader epoch in which the queue has last seen a source. Before a scan or a redrive in a later one, the
@@ -133,15 +133,15 @@ impl Queue {
         let mut places = BTreeMap::new();
         let mut backlogs = Vec::new();
         for record in records {
-            let Some((lane, waiting)) = self.admit(source, record) else { continue };
-            let place = *places.entry(lane).or_insert(backlogs.len());
+            let Some((fifo, waiting)) = self.admit(source, record) else { continue };
+            let place = *places.entry(fifo).or_insert(backlogs.len());
             if place == backlogs.len() {
-                backlogs.push((lane, Backlog::default()));
+                backlogs.push((fifo, Backlog::default()));
             }
             let (_, backlog) = &mut backlogs[place];
             backlog.push(waiting);
         }
-        backlogs.into_iter().for_each(|(lane, records)| self.emit(Event::Queued { lane, records }));
+        backlogs.into_iter().for_each(|(fifo, records)| self.emit(Event::Queued { fifo, records }));
 
         self.mark(source, offsets, Some(Mark::Read));
         self.note_epoch(source, epoch);
@@ -156,11 +156,11 @@ impl Queue {
     /// [`Refusal::UnknownSource`].
     pub fn trim(&mut self, starts: &BTreeMap<SourceIndex, Offset>) -> Result<(), Refusal> {
         starts.keys().try_for_each(|source| self.has_dead_letters(*source).map(drop))?;
-        let lowest = lowest_of_each(self.state.untried());
+        let lowest = lowest_of_each(self.state.undelivered());
 
         for (&source, &start) in starts {
             if let Some(&lowest) = lowest.get(&source).filter(|lowest| **lowest < start) {
-                self.lose_untried(source, lowest..start);
+                self.lose_undelivered(source, lowest..start);
             }
             self.mark(source, Offset::ZERO..start, Some(Mark::Read));
         }
@@ -178,8 +178,8 @@ impl Queue {
         let marked = self.state.sources[source.place()].marks.iter().map(|(offsets, _)| offsets.end);
         let gone = end..marked.filter(|end| *end < Offset::MAX).fold(end, Offset::max);
 
-        self.lose_untried(source, gone);
-        self.finish_tried(source, end, End::Lost);
+        self.lose_undelivered(source, gone);
+        self.finish_in_flight(source, end, End::Lost);
 
         self.mark(source, end..Offset::MAX, mark);
         self.note_epoch(source, epoch);
@@ -205,9 +205,9 @@ impl Queue {
         if self.has_dead_letters(source)? {
             return Err(Refusal::UnknownSource);
         }
-        let skipped = self.remove_untried(source, Offset::ZERO..Offset::MAX);
+        let skipped = self.remove_undelivered(source, Offset::ZERO..Offset::MAX);
         self.count(End::Skipped, skipped);
-        self.finish_tried(source, Offset::ZERO, End::Skipped);
+        self.finish_in_flight(source, Offset::ZERO, End::Skipped);
         self.read_from(source, start, epoch);
         Ok(())
     }
@@ -251,40 +251,40 @@ impl Queue {
     }
 
     /// Returns the lane of a record that is not delayed and not dying.
-    fn admit(&mut self, source: SourceIndex, mut record: ScannedRecord) -> Option<(LaneId, Waiting)> {
+    fn admit(&mut self, source: SourceIndex, mut record: ScannedRecord) -> Option<(FifoId, BacklogEntry)> {
         // A dead letter still has the headers of which it may have died.
         if self.has_dead_letters(source) == Ok(true) {
-            record = ScannedRecord { due: None, expires: None, dies_of: None, ..record };
+            record = ScannedRecord { due: None, expires: None, dead_reason: None, ..record };
         }
 
         let ScannedRecord { offset, .. } = record;
         let address = Address { source, offset };
         let key = record.key.filter(|_| self.rules.order == Order::Key);
         let priority = if self.rules.order == Order::Priority { record.priority } else { Priority::HIGHEST };
-        let unordered = LaneId::Unordered { source, priority, is_due: record.due.is_some() };
+        let unordered = FifoId::Unordered { source, priority, is_due: record.due.is_some() };
         let expires = record.expires.unwrap_or(NEVER);
 
-        if let Some(reason) = record.dies_of {
-            let stage = Stage::Dying { reason };
-            let tried = Tried { stage, ..Tried::new(self.state.next_serial, unordered, NEVER) };
-            self.emit(Event::Added { address, tried });
+        if let Some(reason) = record.dead_reason {
+            let stage = Stage::DeadLettering { reason };
+            let in_flight = InFlight { stage, ..InFlight::new(self.state.next_serial, unordered, NEVER) };
+            self.emit(Event::Added { address, in_flight });
             return None;
         }
         if let Some(due) = record.due.filter(|due| *due > self.now.wall) {
             self.emit(Event::Delayed(Timer { due, source, offset, expires, key, priority }));
             return None;
         }
-        Some((key.map_or(unordered, LaneId::Key), Waiting { address, expires }))
+        Some((key.map_or(unordered, FifoId::Key), BacklogEntry { address, expires }))
     }
 
     fn has_dead_letters(&self, source: SourceIndex) -> Result<bool, Refusal> {
         self.state.sources.get(source.place()).map(|known| known.id.has_dead_letters).ok_or(Refusal::UnknownSource)
     }
 
-    fn lose_untried(&mut self, source: SourceIndex, gone: Range<Offset>) {
+    fn lose_undelivered(&mut self, source: SourceIndex, gone: Range<Offset>) {
         let unread = self.state.sources[source.place()].marks.iter().filter(|(_, mark)| **mark == Mark::Unread);
         let unread = unread.map(|(offsets, _)| offsets.end.min(gone.end).since(offsets.start.max(gone.start)));
-        let lost = unread.sum::<u64>() + self.remove_untried(source, gone.clone());
+        let lost = unread.sum::<u64>() + self.remove_undelivered(source, gone.clone());
 
         self.count(End::Lost, lost);
         self.note_loss(source, gone, lost);
@@ -313,15 +313,16 @@ impl Queue {
     }
 
     /// Returns the number of records.
-    pub(super) fn remove_untried(&mut self, source: SourceIndex, offsets: Range<Offset>) -> u64 {
+    pub(super) fn remove_undelivered(&mut self, source: SourceIndex, offsets: Range<Offset>) -> u64 {
         let before = self.state.counts().open();
         self.emit(Event::Removed { source, offsets });
         (before - self.state.counts().open()) as u64
     }
 
-    pub(super) fn finish_tried(&mut self, source: SourceIndex, from: Offset, end: End) {
-        let tried = self.state.tried.range(Address { source, offset: from }..=Address { source, offset: Offset::MAX });
-        for address in Vec::from_iter(tried.map(|(address, _)| *address)) {
+    pub(super) fn finish_in_flight(&mut self, source: SourceIndex, from: Offset, end: End) {
+        let in_flight =
+            self.state.in_flight.range(Address { source, offset: from }..=Address { source, offset: Offset::MAX });
+        for address in Vec::from_iter(in_flight.map(|(address, _)| *address)) {
             self.finish(address, end);
         }
     }

@@ -34,7 +34,7 @@ pub struct Receipt {
 /// What becomes of a delivered record. A record that goes back takes the later records of its key with it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Verdict {
+pub enum AckType {
     /// It is done.
     Ack,
     /// It has failed.
@@ -129,36 +129,36 @@ pub struct DeadLetter {
 
 impl Queue {
     /// Takes a verdict. `error` is the reason of a failure. The records of a key are settled in their order.
-    pub fn settle(&mut self, receipt: Receipt, verdict: Verdict, error: Option<&str>) -> Outcome {
+    pub fn settle(&mut self, receipt: Receipt, ack_type: AckType, error: Option<&str>) -> Outcome {
         let address = receipt.address;
         let length_ms = match self.lease_length(receipt) {
             Ok(length_ms) => length_ms,
-            Err(Outcome::LeaseOver) if verdict == Verdict::Ack => 0,
+            Err(Outcome::LeaseOver) if ack_type == AckType::Ack => 0,
             Err(outcome) => return outcome,
         };
-        if matches!(verdict, Verdict::Ack | Verdict::Nack { .. } | Verdict::Reject) && !self.is_next(address) {
+        if matches!(ack_type, AckType::Ack | AckType::Nack { .. } | AckType::Reject) && !self.is_next(address) {
             return Outcome::OutOfOrder;
         }
 
-        match verdict {
-            Verdict::Ack => self.finish(address, End::Acknowledged),
-            Verdict::Nack { delay_ms } => {
+        match ack_type {
+            AckType::Ack => self.finish(address, End::Acknowledged),
+            AckType::Nack { delay_ms } => {
                 self.emit(Event::Failed { address, is_timeout: false, error: error.map(shortened) });
                 self.retry(address, delay_ms);
             }
-            Verdict::Reject => {
+            AckType::Reject => {
                 self.emit(Event::Failed { address, is_timeout: false, error: error.map(shortened) });
-                self.take_back(address, Stage::Dying { reason: DeadReason::Rejected });
+                self.take_back(address, Stage::DeadLettering { reason: DeadReason::Rejected });
             }
-            Verdict::Extend { lease_ms } => {
+            AckType::Extend { lease_ms } => {
                 self.emit(Event::Moved { address, stage: Stage::Leased { length_ms: lease_ms.unwrap_or(length_ms) } });
             }
             // A later record of a key has to wait for the first one anyway.
-            Verdict::Postpone { delay_ms } if self.is_next(address) => self.delay(address, delay_ms.into()),
-            Verdict::Unsent if self.is_shared(receipt.lease) => return Outcome::LeaseLost,
-            Verdict::Release | Verdict::Unsent | Verdict::Postpone { .. } => self.take_back(address, Stage::Ready),
-            Verdict::Compacted => self.finish(address, End::Compacted),
-            Verdict::Lost => self.finish(address, End::Lost),
+            AckType::Postpone { delay_ms } if self.is_next(address) => self.delay(address, delay_ms.into()),
+            AckType::Unsent if self.is_shared(receipt.lease) => return Outcome::LeaseLost,
+            AckType::Release | AckType::Unsent | AckType::Postpone { .. } => self.take_back(address, Stage::Ready),
+            AckType::Compacted => self.finish(address, End::Compacted),
+            AckType::Lost => self.finish(address, End::Lost),
         }
         Outcome::Ok
     }
@@ -177,9 +177,9 @@ impl Queue {
                 other => other?,
             };
 
-            let tried = &self.state.tried[&receipt.address];
-            let held = self.state.lanes.held(tried.lane, 0).map(|held| held.address);
-            let mut earlier = held.take_while(|address| tried.lane.is_key() && *address != receipt.address);
+            let in_flight = &self.state.in_flight[&receipt.address];
+            let held = self.state.fifos.held(in_flight.fifo, 0).map(|held| held.address);
+            let mut earlier = held.take_while(|address| in_flight.fifo.is_key() && *address != receipt.address);
             if !earlier.all(|address| chosen.contains(&address) || is_own(&address)) {
                 return Err(Outcome::OutOfOrder);
             }
@@ -204,11 +204,11 @@ impl Queue {
 
     /// The length of a receipt's lease, if its record is under that lease and free for a verdict.
     fn lease_length(&self, Receipt { address, lease }: Receipt) -> Result<u32, Outcome> {
-        let tried = self.state.tried.get(&address).ok_or(Outcome::Finished)?;
-        match tried.stage {
-            _ if tried.lease != Some(lease) => Err(Outcome::LeaseLost),
-            Stage::Dying { .. } => Err(Outcome::LeaseLost),
-            Stage::Ready | Stage::Timed { .. } => Err(Outcome::LeaseOver),
+        let in_flight = self.state.in_flight.get(&address).ok_or(Outcome::Finished)?;
+        match in_flight.stage {
+            _ if in_flight.lease != Some(lease) => Err(Outcome::LeaseLost),
+            Stage::DeadLettering { .. } => Err(Outcome::LeaseLost),
+            Stage::Ready | Stage::Delayed { .. } => Err(Outcome::LeaseOver),
             Stage::Leased { .. } if self.state.locks.contains_key(&address) => Err(Outcome::InTransaction),
             Stage::Leased { length_ms } => Ok(length_ms),
         }
@@ -228,19 +228,20 @@ impl Queue {
         }
     }
 
-    /// The records that wait for their copies. Each blocks its key until [`Queue::bury`], unless its header is invalid.
+    /// The records that wait for their copies. Each blocks its key until [`Queue::finish_dead_letter`], unless its
+    /// header is invalid.
     /// A copy may begin only when the events so far are stored: otherwise another record can get its serial.
     pub fn dead_letters(&self, serials: impl RangeBounds<u64>) -> impl Iterator<Item = DeadLetter> {
-        self.state.dying.range(serials).filter_map(|(&serial, &address)| {
-            let tried = &self.state.tried[&address];
-            let Stage::Dying { reason } = tried.stage else { return None };
-            Some(DeadLetter { address, serial, reason, failures: tried.failures, error: tried.error.clone() })
+        self.state.dead_lettering.range(serials).filter_map(|(&serial, &address)| {
+            let in_flight = &self.state.in_flight[&address];
+            let Stage::DeadLettering { reason } = in_flight.stage else { return None };
+            Some(DeadLetter { address, serial, reason, failures: in_flight.failures, error: in_flight.error.clone() })
         })
     }
 
     /// Ends a dying record: its copy is acknowledged, or its log no longer has it. The call can be repeated.
-    pub fn bury(&mut self, serial: u64, end: End) {
-        if let Some(&address) = self.state.dying.get(&serial) {
+    pub fn finish_dead_letter(&mut self, serial: u64, end: End) {
+        if let Some(&address) = self.state.dead_lettering.get(&serial) {
             self.finish(address, end);
         }
     }
@@ -282,33 +283,33 @@ impl Queue {
 
     /// Whether no earlier record of its key is open.
     fn is_next(&self, address: Address) -> bool {
-        let lane = self.state.tried[&address].lane;
-        !lane.is_key() || self.state.lanes.held(lane, 0).next().is_some_and(|first| first.address == address)
+        let fifo = self.state.in_flight[&address].fifo;
+        !fifo.is_key() || self.state.fifos.held(fifo, 0).next().is_some_and(|first| first.address == address)
     }
 
     /// Decides what follows a failure.
     fn retry(&mut self, address: Address, delay_ms: Option<u64>) {
-        let tried = &self.state.tried[&address];
-        if self.rules.max_deliveries.is_some_and(|most| tried.failures >= most) {
-            return self.take_back(address, Stage::Dying { reason: DeadReason::Failures });
+        let in_flight = &self.state.in_flight[&address];
+        if self.rules.max_deliveries.is_some_and(|most| in_flight.failures >= most) {
+            return self.take_back(address, Stage::DeadLettering { reason: DeadReason::Failures });
         }
 
         let mut chance = DefaultHasher::new();
-        (self.seed, tried.serial, tried.failures).hash(&mut chance);
-        let delay_ms = delay_ms.unwrap_or_else(|| self.rules.backoff.delay_ms(tried.failures, chance.finish()));
+        (self.seed, in_flight.serial, in_flight.failures).hash(&mut chance);
+        let delay_ms = delay_ms.unwrap_or_else(|| self.rules.backoff.delay_ms(in_flight.failures, chance.finish()));
         self.delay(address, delay_ms);
     }
 
     fn delay(&mut self, address: Address, delay_ms: u64) {
         let due = Timestamp::from_millis(self.now.wall.millis().saturating_add_unsigned(delay_ms));
-        self.take_back(address, if delay_ms == 0 { Stage::Ready } else { Stage::Timed { due } });
+        self.take_back(address, if delay_ms == 0 { Stage::Ready } else { Stage::Delayed { due } });
     }
 
     /// Ends the lease of a record, and those of the later records of its key.
     fn take_back(&mut self, address: Address, stage: Stage) {
-        let tried = &self.state.tried[&address];
-        if tried.lane.is_key() {
-            let later = self.state.lanes.held(tried.lane, tried.serial + 1).take_while(|held| !held.is_ready);
+        let in_flight = &self.state.in_flight[&address];
+        if in_flight.fifo.is_key() {
+            let later = self.state.fifos.held(in_flight.fifo, in_flight.serial + 1).take_while(|held| !held.is_ready);
             for held in Vec::from_iter(later) {
                 self.emit(Event::Moved { address: held.address, stage: Stage::Ready });
             }

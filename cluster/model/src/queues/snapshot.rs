@@ -11,15 +11,15 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use tidegate_types::{LeaderEpoch, Offset};
 
-use super::backlog::{Backlog, Waiting};
+use super::backlog::{Backlog, BacklogEntry};
 use super::event::Event;
 use super::queue::{Queue, shortened};
 use super::scan::Refusal;
 use super::state::State;
-use super::terms::{Address, End, LaneId, Mark, SourceIndex, Stage, Timer, Tried};
+use super::terms::{Address, End, FifoId, InFlight, Mark, SourceIndex, Stage, Timer};
 
 const VERSION: u8 = 0;
-/// The records of one [`Entry::Waiting`].
+/// The records of one [`Entry::BacklogEntry`].
 const ENTRY_RECORDS: usize = 1_024;
 /// A part ends with the entry that takes it beyond this size.
 const PART_BYTES: usize = 256 << 10;
@@ -32,8 +32,8 @@ const MARKS_MAX: usize = 1 << 18;
 #[derive(Debug, Serialize, Deserialize)]
 enum Entry {
     Marked { source: SourceIndex, offsets: Range<Offset>, mark: Mark },
-    Tried { address: Address, tried: Tried },
-    Waiting { lane: LaneId, records: Backlog },
+    InFlight { address: Address, in_flight: InFlight },
+    Backlog { fifo: FifoId, records: Backlog },
     Delayed(Timer),
 }
 
@@ -71,21 +71,23 @@ impl State {
             known.marks.iter().map(move |(at, mark)| Entry::Marked { source, offsets: at.clone(), mark: *mark })
         });
 
-        let mut tried = Vec::from_iter(&self.tried);
-        tried.sort_unstable_by_key(|(_, tried)| tried.serial);
-        let tried = tried.into_iter().map(|(address, tried)| Entry::Tried { address: *address, tried: tried.clone() });
+        let mut in_flight = Vec::from_iter(&self.in_flight);
+        in_flight.sort_unstable_by_key(|(_, in_flight)| in_flight.serial);
+        let in_flight = in_flight
+            .into_iter()
+            .map(|(address, in_flight)| Entry::InFlight { address: *address, in_flight: in_flight.clone() });
 
-        let waiting = self.lanes.backlogs().flat_map(|(lane, backlog)| {
+        let waiting = self.fifos.backlogs().flat_map(|(fifo, backlog)| {
             let mut rest = backlog.iter();
             std::iter::repeat_with(move || Backlog::from_iter(rest.by_ref().take(ENTRY_RECORDS)))
                 .take_while(|records| !records.is_empty())
-                .map(move |records| Entry::Waiting { lane, records })
+                .map(move |records| Entry::Backlog { fifo, records })
         });
 
         // Those that are due join their keys between two parts of an import, so they have to come in their order.
         let mut timers = Vec::from_iter(self.timers.iter());
         timers.sort_unstable();
-        marks.chain(tried).chain(waiting).chain(timers.into_iter().map(Entry::Delayed))
+        marks.chain(in_flight).chain(waiting).chain(timers.into_iter().map(Entry::Delayed))
     }
 }
 
@@ -112,9 +114,9 @@ impl SnapshotPart {
 impl Queue {
     /// Forgets the state of a source, before the first part of an import.
     pub fn clear_for_import(&mut self, &ImportTarget { source, ref offsets, epoch }: &ImportTarget) {
-        let skipped = self.remove_untried(source, Offset::ZERO..Offset::MAX);
+        let skipped = self.remove_undelivered(source, Offset::ZERO..Offset::MAX);
         self.count(End::Skipped, skipped);
-        self.finish_tried(source, Offset::ZERO, End::Skipped);
+        self.finish_in_flight(source, Offset::ZERO, End::Skipped);
 
         self.mark(source, Offset::ZERO..Offset::MAX, None);
         self.read_from(source, offsets.start, epoch);
@@ -128,7 +130,7 @@ impl Queue {
         let marks: usize = self.state.sources.iter().map(|source| source.marks.len()).sum();
         if marks > MARKS_MAX
             || self.state.waiting_bytes() / 2 > self.limits.waiting_bytes
-            || self.state.tried.len() / 2 > self.limits.tried
+            || self.state.in_flight.len() / 2 > self.limits.in_flight
         {
             return Err(Refusal::InvalidSnapshot);
         }
@@ -138,10 +140,10 @@ impl Queue {
 
     /// Returns `None` if the entry is left out.
     fn import_entry(&mut self, entry: Entry, targets: &ImportTargets) -> Option<()> {
-        let lane_of = |lane| match lane {
-            LaneId::Key(_) => Some(lane),
-            LaneId::Unordered { source, priority, is_due } => {
-                Some(LaneId::Unordered { source: targets.get(&source)?.source, priority, is_due })
+        let fifo_of = |fifo| match fifo {
+            FifoId::Key(_) => Some(fifo),
+            FifoId::Unordered { source, priority, is_due } => {
+                Some(FifoId::Unordered { source: targets.get(&source)?.source, priority, is_due })
             }
         };
 
@@ -155,22 +157,23 @@ impl Queue {
                     self.mark(target.source, offsets, Some(mark));
                 }
             }
-            Entry::Tried { address, tried } => {
-                let tried = Tried {
+            Entry::InFlight { address, in_flight } => {
+                let in_flight = InFlight {
                     serial: self.state.next_serial,
-                    lane: lane_of(tried.lane)?.for_retries(),
-                    stage: if matches!(tried.stage, Stage::Leased { .. }) { Stage::Ready } else { tried.stage },
+                    fifo: fifo_of(in_flight.fifo)?.for_retries(),
+                    stage: if matches!(in_flight.stage, Stage::Leased { .. }) { Stage::Ready } else { in_flight.stage },
                     lease: None,
-                    error: tried.error.as_deref().map(shortened),
-                    ..tried
+                    error: in_flight.error.as_deref().map(shortened),
+                    ..in_flight
                 };
-                self.emit(Event::Added { address: self.imported(address, targets)?, tried });
+                self.emit(Event::Added { address: self.imported(address, targets)?, in_flight });
             }
-            Entry::Waiting { lane, records } => {
-                let import = |it: Waiting| Some(Waiting { address: self.imported(it.address, targets)?, ..it });
+            Entry::Backlog { fifo, records } => {
+                let import =
+                    |it: BacklogEntry| Some(BacklogEntry { address: self.imported(it.address, targets)?, ..it });
                 let records =
                     Some(Backlog::from_iter(records.iter().filter_map(import))).filter(|it| !it.is_empty())?;
-                self.emit(Event::Queued { lane: lane_of(lane)?, records });
+                self.emit(Event::Queued { fifo: fifo_of(fifo)?, records });
             }
             Entry::Delayed(timer) => {
                 let source = self.imported(timer.address(), targets)?.source;
@@ -184,6 +187,6 @@ impl Queue {
     fn imported(&self, Address { source, offset }: Address, targets: &ImportTargets) -> Option<Address> {
         let source = targets.get(&source).filter(|target| target.offsets.contains(&offset))?.source;
         let is_read = self.state.sources[source.place()].marks.get(&offset) == Some(&Mark::Read);
-        Some(Address { source, offset }).filter(|address| is_read && !self.state.tried.contains_key(address))
+        Some(Address { source, offset }).filter(|address| is_read && !self.state.in_flight.contains_key(address))
     }
 }

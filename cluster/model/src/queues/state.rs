@@ -6,16 +6,16 @@ use std::ops::Range;
 use rangemap::RangeMap;
 use tidegate_types::{LeaderEpoch, Offset, Timestamp};
 
-use super::backlog::Waiting;
+use super::backlog::BacklogEntry;
 use super::event::{Event, Events, InvalidEvent};
-use super::lanes::{Held, Lanes};
+use super::fifos::{Fifos, InFlightEntry};
 use super::terms::{
-    Address, Counts, End, LaneId, Lease, Loss, Mark, SourceId, SourceIndex, Stage, Timer, Totals, Tried,
+    Address, Counts, End, FifoId, InFlight, Lease, Loss, Mark, SourceId, SourceIndex, Stage, Timer, Totals,
 };
 use super::timers::Timers;
 
 /// The memory of a tried record, with its indexes.
-const TRIED_BYTES: usize = 500;
+const IN_FLIGHT_BYTES: usize = 500;
 
 #[derive(Debug)]
 pub(super) struct Source {
@@ -36,9 +36,9 @@ impl Source {
 #[derive(Debug, Default)]
 pub struct State {
     pub(super) sources: Vec<Source>,
-    pub(super) lanes: Lanes,
+    pub(super) fifos: Fifos,
     pub(super) timers: Timers,
-    pub(super) tried: BTreeMap<Address, Tried>,
+    pub(super) in_flight: BTreeMap<Address, InFlight>,
     /// Those that still have a record.
     pub(super) leases: BTreeMap<u64, Lease>,
     /// The leased records that open transactions acknowledge, with the ids of their producers.
@@ -50,7 +50,7 @@ pub struct State {
     // The rest follows from the fields above. The last part of each key is a serial.
     pub(super) by_lease: BTreeMap<(u64, u64), Address>,
     pub(super) by_due_time: BTreeMap<(Timestamp, u64), Address>,
-    pub(super) dying: BTreeMap<u64, Address>,
+    pub(super) dead_lettering: BTreeMap<u64, Address>,
     pub(super) lease_of_request: HashMap<u128, u64>,
 }
 
@@ -67,10 +67,17 @@ impl State {
     /// The open records.
     pub fn counts(&self) -> Counts {
         let leased = self.by_lease.len();
-        let dying = self.dying.len();
-        let ready = self.lanes.ready();
-        let in_lanes = self.lanes.untried() + self.tried.len() - leased - dying - self.by_due_time.len();
-        Counts { ready, waiting: in_lanes - ready, timed: self.timers.len() + self.by_due_time.len(), leased, dying }
+        let dead_lettering = self.dead_lettering.len();
+        let ready = self.fifos.ready();
+        let in_fifos =
+            self.fifos.undelivered() + self.in_flight.len() - leased - dead_lettering - self.by_due_time.len();
+        Counts {
+            ready,
+            blocked: in_fifos - ready,
+            delayed: self.timers.len() + self.by_due_time.len(),
+            leased,
+            dead_lettering,
+        }
     }
 
     /// The records that have ended.
@@ -85,14 +92,14 @@ impl State {
 
     /// The first offset of each source that retention has to keep. The time grows with the number of lanes and timers.
     pub fn lowest_needed(&self) -> BTreeMap<SourceIndex, Offset> {
-        lowest_of_each(self.untried().chain(self.tried.keys().copied()))
+        lowest_of_each(self.undelivered().chain(self.in_flight.keys().copied()))
     }
 
     /// Some records that no worker has had, among them the lowest of each source.
-    pub(super) fn untried(&self) -> impl Iterator<Item = Address> {
+    pub(super) fn undelivered(&self) -> impl Iterator<Item = Address> {
         let unread =
             self.sources().filter_map(|(source, _)| Some(Address { source, offset: self.unread(source)?.start }));
-        let waiting = self.lanes.backlogs().flat_map(|(_, backlog)| backlog.lowest());
+        let waiting = self.fifos.backlogs().flat_map(|(_, backlog)| backlog.lowest());
         let delayed = self.timers.iter().map(|timer| timer.address());
         unread.chain(waiting).chain(delayed)
     }
@@ -121,12 +128,12 @@ impl State {
 
     /// An estimate of its memory in bytes.
     pub fn memory(&self) -> usize {
-        self.waiting_bytes() + self.tried.len() * TRIED_BYTES
+        self.waiting_bytes() + self.in_flight.len() * IN_FLIGHT_BYTES
     }
 
     /// The memory of the records that no worker has had.
     pub(super) fn waiting_bytes(&self) -> usize {
-        self.lanes.memory() + self.timers.len() * size_of::<Timer>()
+        self.fifos.memory() + self.timers.len() * size_of::<Timer>()
     }
 
     pub(super) fn first_timer(&self) -> Option<Timer> {
@@ -150,22 +157,22 @@ impl State {
                 }
             }
             Event::ReadIn { source, epoch } => self.source(*source)?.epoch = *epoch,
-            Event::Queued { lane, records } => {
+            Event::Queued { fifo, records } => {
                 records.iter().try_for_each(|record| self.check(record.address))?;
-                self.lanes.push(*lane, records.iter());
+                self.fifos.push(*fifo, records.iter());
             }
             Event::Delayed(timer) => {
                 self.check(timer.address())?;
                 self.timers.push(*timer);
             }
             Event::Due { at, most } => self.end_timers(*at, *most),
-            Event::Taken { lane, count } => self.take(*lane, *count)?,
-            Event::Dropped { lane, count } => require(self.lanes.pop(*lane, *count, drop), TOO_SHORT)?,
+            Event::Taken { fifo, count } => self.take(*fifo, *count)?,
+            Event::Dropped { fifo, count } => require(self.fifos.pop(*fifo, *count, drop), TOO_SHORT)?,
             Event::Removed { source, offsets } => {
-                self.lanes.remove(*source, offsets);
+                self.fifos.remove(*source, offsets);
                 self.timers.retain(|timer| timer.source != *source || !offsets.contains(&timer.offset));
             }
-            Event::Added { address, tried } => self.add(*address, tried.clone())?,
+            Event::Added { address, in_flight } => self.add(*address, in_flight.clone())?,
             Event::Granted { number, lease } => {
                 require(self.leases.insert(*number, lease.clone()).is_none(), "a lease begins twice")?;
                 self.lease_of_request.extend(lease.request.map(|request| (request, *number)));
@@ -178,16 +185,16 @@ impl State {
             }
             Event::Moved { address, stage } => self.move_to(*address, *stage, None)?,
             Event::Failed { address, is_timeout, error } => {
-                let tried = self.tried.get_mut(address).ok_or(NOT_TRIED)?;
-                tried.failures = tried.failures.saturating_add(1);
-                tried.timeouts = tried.timeouts.saturating_add(u32::from(*is_timeout));
-                tried.error = error.clone().or(tried.error.take());
+                let in_flight = self.in_flight.get_mut(address).ok_or(NOT_IN_FLIGHT)?;
+                in_flight.failures = in_flight.failures.saturating_add(1);
+                in_flight.timeouts = in_flight.timeouts.saturating_add(u32::from(*is_timeout));
+                in_flight.error = error.clone().or(in_flight.error.take());
             }
             Event::Finished { address, end } => {
-                let tried = self.tried.remove(address).ok_or(NOT_TRIED)?;
-                self.lanes.hold(tried.lane, tried.serial, None);
-                self.unindex(Place::of(&tried));
-                self.drop_if_unused(tried.lease);
+                let in_flight = self.in_flight.remove(address).ok_or(NOT_IN_FLIGHT)?;
+                self.fifos.hold(in_flight.fifo, in_flight.serial, None);
+                self.unindex(IndexKey::of(&in_flight));
+                self.drop_if_unused(in_flight.lease);
                 self.locks.remove(address);
                 self.count(*end, 1);
             }
@@ -217,7 +224,7 @@ impl State {
     }
 
     fn lock(&mut self, address: Address, producer_id: Option<i64>) -> Result<(), InvalidEvent> {
-        self.tried.get(&address).ok_or(NOT_TRIED)?;
+        self.in_flight.get(&address).ok_or(NOT_IN_FLIGHT)?;
         match producer_id {
             Some(producer_id) => self.locks.insert(address, producer_id),
             None => self.locks.remove(&address),
@@ -228,39 +235,39 @@ impl State {
     fn end_timers(&mut self, at: Timestamp, most: usize) {
         for _ in 0..most {
             let Some(timer) = self.timers.pop_if(|timer| timer.due <= at) else { break };
-            self.lanes.push(timer.lane(), [Waiting { address: timer.address(), expires: timer.expires }]);
+            self.fifos.push(timer.fifo(), [BacklogEntry { address: timer.address(), expires: timer.expires }]);
         }
     }
 
-    fn take(&mut self, lane: LaneId, count: usize) -> Result<(), InvalidEvent> {
+    fn take(&mut self, fifo: FifoId, count: usize) -> Result<(), InvalidEvent> {
         let mut records = Vec::new();
-        require(self.lanes.pop(lane, count, |record| records.push(record)), TOO_SHORT)?;
+        require(self.fifos.pop(fifo, count, |record| records.push(record)), TOO_SHORT)?;
 
-        for Waiting { address, expires } in records {
+        for BacklogEntry { address, expires } in records {
             // A replay cannot afford to look for a record in all backlogs, so wrong events may have queued it twice.
-            if !self.tried.contains_key(&address) {
-                self.add(address, Tried::new(self.next_serial, lane, expires))?;
+            if !self.in_flight.contains_key(&address) {
+                self.add(address, InFlight::new(self.next_serial, fifo, expires))?;
             }
         }
         Ok(())
     }
 
     /// Serials only rise, so a checkpoint adds its records in their order.
-    fn add(&mut self, address: Address, tried: Tried) -> Result<(), InvalidEvent> {
+    fn add(&mut self, address: Address, in_flight: InFlight) -> Result<(), InvalidEvent> {
         self.check(address)?;
-        require((self.next_serial..u64::MAX).contains(&tried.serial), "a serial is used twice")?;
-        self.next_serial = tried.serial + 1;
+        require((self.next_serial..u64::MAX).contains(&in_flight.serial), "a serial is used twice")?;
+        self.next_serial = in_flight.serial + 1;
 
-        self.index(address, Place::of(&tried))?;
-        require(self.tried.insert(address, tried).is_none(), "a record is tried twice")
+        self.index(address, IndexKey::of(&in_flight))?;
+        require(self.in_flight.insert(address, in_flight).is_none(), "a record is tried twice")
     }
 
     fn move_to(&mut self, address: Address, stage: Stage, lease: Option<u64>) -> Result<(), InvalidEvent> {
-        let tried = self.tried.get_mut(&address).ok_or(NOT_TRIED)?;
-        let before = Place::of(tried);
-        tried.stage = stage;
-        tried.lease = lease.or(tried.lease);
-        let after = Place::of(tried);
+        let in_flight = self.in_flight.get_mut(&address).ok_or(NOT_IN_FLIGHT)?;
+        let before = IndexKey::of(in_flight);
+        in_flight.stage = stage;
+        in_flight.lease = lease.or(in_flight.lease);
+        let after = IndexKey::of(in_flight);
 
         self.unindex(before);
         self.index(address, after)?;
@@ -268,26 +275,30 @@ impl State {
         Ok(())
     }
 
-    fn index(&mut self, address: Address, Place { lane, serial, stage, lease }: Place) -> Result<(), InvalidEvent> {
-        self.lanes.hold(lane, serial, Some(Held { address, is_ready: stage == Stage::Ready }));
+    fn index(
+        &mut self,
+        address: Address,
+        IndexKey { fifo, serial, stage, lease }: IndexKey,
+    ) -> Result<(), InvalidEvent> {
+        self.fifos.hold(fifo, serial, Some(InFlightEntry { address, is_ready: stage == Stage::Ready }));
         match stage {
             Stage::Ready => None,
             Stage::Leased { .. } => {
                 let number = lease.filter(|number| self.leases.contains_key(number));
                 self.by_lease.insert((number.ok_or(InvalidEvent::Unfit("a lease is unknown"))?, serial), address)
             }
-            Stage::Timed { due } => self.by_due_time.insert((due, serial), address),
-            Stage::Dying { .. } => self.dying.insert(serial, address),
+            Stage::Delayed { due } => self.by_due_time.insert((due, serial), address),
+            Stage::DeadLettering { .. } => self.dead_lettering.insert(serial, address),
         };
         Ok(())
     }
 
-    fn unindex(&mut self, Place { serial, stage, lease, .. }: Place) {
+    fn unindex(&mut self, IndexKey { serial, stage, lease, .. }: IndexKey) {
         match stage {
             Stage::Ready => None,
             Stage::Leased { .. } => lease.and_then(|number| self.by_lease.remove(&(number, serial))),
-            Stage::Timed { due } => self.by_due_time.remove(&(due, serial)),
-            Stage::Dying { .. } => self.dying.remove(&serial),
+            Stage::Delayed { due } => self.by_due_time.remove(&(due, serial)),
+            Stage::DeadLettering { .. } => self.dead_lettering.remove(&serial),
         };
     }
 
@@ -302,16 +313,16 @@ impl State {
 
 /// The fields of a tried record by which it is found.
 #[derive(Clone, Copy)]
-struct Place {
-    lane: LaneId,
+struct IndexKey {
+    fifo: FifoId,
     serial: u64,
     stage: Stage,
     lease: Option<u64>,
 }
 
-impl Place {
-    fn of(&Tried { lane, serial, stage, lease, .. }: &Tried) -> Self {
-        Self { lane, serial, stage, lease }
+impl IndexKey {
+    fn of(&InFlight { fifo, serial, stage, lease, .. }: &InFlight) -> Self {
+        Self { fifo, serial, stage, lease }
     }
 }
 
@@ -324,7 +335,7 @@ pub(super) fn lowest_of_each(addresses: impl Iterator<Item = Address>) -> BTreeM
 }
 
 const TOO_SHORT: &str = "a backlog is too short";
-const NOT_TRIED: InvalidEvent = InvalidEvent::Unfit("a record is not among the tried ones");
+const NOT_IN_FLIGHT: InvalidEvent = InvalidEvent::Unfit("a record is not among the tried ones");
 
 fn require(is_true: bool, otherwise: &'static str) -> Result<(), InvalidEvent> {
     if is_true { Ok(()) } else { Err(InvalidEvent::Unfit(otherwise)) }

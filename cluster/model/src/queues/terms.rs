@@ -58,14 +58,14 @@ impl Priority {
 
 /// A line of records that are delivered from its front.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) enum LaneId {
+pub(super) enum FifoId {
     /// The records whose topic and key have this hash. One worker at a time gets its first records.
     Key(NonZeroU64),
     /// Records without an order. Those that were delayed or have failed are due, and go before the others.
     Unordered { source: SourceIndex, priority: Priority, is_due: bool },
 }
 
-impl LaneId {
+impl FifoId {
     pub(super) fn is_key(self) -> bool {
         matches!(self, Self::Key(_))
     }
@@ -103,17 +103,17 @@ impl Timer {
         Address { source: self.source, offset: self.offset }
     }
 
-    pub(super) fn lane(&self) -> LaneId {
-        self.key.map_or(LaneId::Unordered { source: self.source, priority: self.priority, is_due: true }, LaneId::Key)
+    pub(super) fn fifo(&self) -> FifoId {
+        self.key.map_or(FifoId::Unordered { source: self.source, priority: self.priority, is_due: true }, FifoId::Key)
     }
 }
 
 /// A record that has left the backlog of its lane.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Tried {
+pub(super) struct InFlight {
     /// Rises with each record that is tried. It orders a lane, and tells two lives of one address apart.
     pub(super) serial: u64,
-    pub(super) lane: LaneId,
+    pub(super) fifo: FifoId,
     pub(super) expires: Timestamp,
     pub(super) stage: Stage,
     /// The number of its last lease.
@@ -125,10 +125,10 @@ pub(super) struct Tried {
     pub(super) error: Option<Box<str>>,
 }
 
-impl Tried {
-    pub(super) fn new(serial: u64, lane: LaneId, expires: Timestamp) -> Self {
-        let lane = lane.for_retries();
-        Self { serial, lane, expires, stage: Stage::Ready, lease: None, failures: 0, timeouts: 0, error: None }
+impl InFlight {
+    pub(super) fn new(serial: u64, fifo: FifoId, expires: Timestamp) -> Self {
+        let fifo = fifo.for_retries();
+        Self { serial, fifo, expires, stage: Stage::Ready, lease: None, failures: 0, timeouts: 0, error: None }
     }
 }
 
@@ -140,11 +140,11 @@ pub(super) enum Stage {
         length_ms: u32,
     },
     /// It waits for its backoff.
-    Timed {
+    Delayed {
         due: Timestamp,
     },
     /// It waits for its dead letter.
-    Dying {
+    DeadLettering {
         reason: DeadReason,
     },
 }
@@ -247,18 +247,18 @@ pub struct Counts {
     /// Those that a worker can get now: one for each free key.
     pub ready: usize,
     /// Those behind another record of their key.
-    pub waiting: usize,
+    pub blocked: usize,
     /// Those that wait for their due time or their backoff.
-    pub timed: usize,
+    pub delayed: usize,
     /// Those that workers have.
     pub leased: usize,
     /// Those that wait for their dead letter.
-    pub dying: usize,
+    pub dead_lettering: usize,
 }
 
 impl Counts {
     /// Their sum.
     pub fn open(&self) -> usize {
-        self.ready + self.waiting + self.timed + self.leased + self.dying
+        self.ready + self.blocked + self.delayed + self.leased + self.dead_lettering
     }
 }

@@ -214,7 +214,7 @@ impl Accounts {
     /// # Errors
     /// Why the change is refused.
     pub fn apply(&self, change: &AccountChange) -> Result<(Self, BTreeSet<Vec<u8>>), AccountRejection> {
-        let mut next = Changing { accounts: self.clone(), keys: BTreeSet::new() };
+        let mut next = AccountsDraft { accounts: self.clone(), keys: BTreeSet::new() };
         match change {
             AccountChange::PutUser { principal, groups, password, now } => {
                 next.put_user(principal, groups.clone(), password.clone(), *now)
@@ -245,7 +245,7 @@ impl Accounts {
             AccountChange::SetQuota(principal, rate) => next.set_quota(principal, *rate),
             AccountChange::Import(part) => next.import(part)?,
         }
-        let Changing { mut accounts, keys } = next;
+        let AccountsDraft { mut accounts, keys } = next;
         let is_ticket =
             |id: &TokenId| self.token(*id).is_some_and(|token| matches!(token.kind, TokenKind::Ticket { .. }));
         if !matches!(change, AccountChange::CreateToken(_) | AccountChange::CreateTokenOnly(_))
@@ -341,12 +341,12 @@ impl Accounts {
 }
 
 /// A copy of the accounts that is being changed, and the keys of its changed records.
-struct Changing {
+struct AccountsDraft {
     accounts: Accounts,
     keys: BTreeSet<Vec<u8>>,
 }
 
-impl Changing {
+impl AccountsDraft {
     fn put_user(
         &mut self,
         principal: &Principal,
@@ -469,7 +469,7 @@ impl Accounts {
     }
 }
 
-impl Changing {
+impl AccountsDraft {
     fn import(&mut self, part: &ImportPart) -> Result<(), AccountRejection> {
         let taken = match self.accounts.import {
             Some(before) if before.export_id == part.export_id && before.is_complete => return Ok(()),

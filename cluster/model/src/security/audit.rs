@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 
 use super::identity::Identity;
 use super::token::{TokenId, TokenSecret};
-use crate::share::share;
+use crate::user_limit::user_limit;
 
 /// The internal topic with the events, as JSON.
 pub const AUDIT_TOPIC: &str = "__audit";
@@ -180,7 +180,7 @@ impl Refusals {
 
         let free = REFUSALS_PER_SECOND - self.by_source.values().sum::<usize>();
         let held = self.by_source.get(source).copied().unwrap_or(0);
-        let has_room = free > 0 && held < share(held, free).max(1);
+        let has_room = free > 0 && held < user_limit(held, free).max(1);
         if has_room {
             self.by_source.insert(source.to_owned(), held + 1);
         }

@@ -48,7 +48,7 @@ pub enum AccessError {
         /// A sentence that names the right.
         detail: String,
         /// The operation and the type of its resource, unless the credential is of the wrong kind.
-        right: Option<(Operation, ResourceType)>,
+        permission: Option<(Operation, ResourceType)>,
         /// The name of the resource, if the caller has given it.
         name: Option<String>,
     },
@@ -71,7 +71,7 @@ pub enum AccessError {
 impl AccessError {
     /// A refusal that is not about one right.
     pub fn forbidden(detail: impl Into<String>) -> Self {
-        Self::Forbidden { detail: detail.into(), right: None, name: None }
+        Self::Forbidden { detail: detail.into(), permission: None, name: None }
     }
 
     /// The code for clients.

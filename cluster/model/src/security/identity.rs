@@ -109,7 +109,7 @@ impl Identity {
 
 /// Why an operation is allowed or not.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Verdict {
+pub enum AccessReason {
     /// The principal, or one of its groups, is a super user.
     SuperUser,
     /// An ACL allows it, and none denies it.
@@ -126,7 +126,7 @@ pub enum Verdict {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Explanation {
     /// The verdict.
-    pub verdict: Verdict,
+    pub reason: AccessReason,
     /// The ACLs that deny the operation, else those that allow it.
     pub acls: Vec<Acl>,
 }
@@ -239,13 +239,13 @@ impl Subject {
             Permission::Allow => allowing.push(acl.clone()),
             Permission::Deny => denying.push(acl.clone()),
         });
-        let (verdict, acls) = match () {
-            () if self.is_super => (Verdict::SuperUser, Vec::new()),
-            () if !denying.is_empty() => (Verdict::Denied, denying),
-            () if allowing.is_empty() => (Verdict::NoAcl, allowing),
-            () if self.is_hidden(accounts, resource) => (Verdict::InternalTopic, allowing),
-            () => (Verdict::Allowed, allowing),
+        let (reason, acls) = match () {
+            () if self.is_super => (AccessReason::SuperUser, Vec::new()),
+            () if !denying.is_empty() => (AccessReason::Denied, denying),
+            () if allowing.is_empty() => (AccessReason::NoAcl, allowing),
+            () if self.is_hidden(accounts, resource) => (AccessReason::InternalTopic, allowing),
+            () => (AccessReason::Allowed, allowing),
         };
-        Explanation { verdict, acls }
+        Explanation { reason, acls }
     }
 }

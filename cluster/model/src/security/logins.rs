@@ -209,7 +209,7 @@ mod tests {
 
     /// The many addresses of one IPv6 site cannot take all counters.
     #[test]
-    fn a_site_has_its_share() {
+    fn a_site_has_its_own_limit() {
         let mut logins = Logins::default();
         let refused =
             (0..1_000).find(|net| logins.attempt(&login(&format!("2001:db8:0:{net}::1"), 0), &[0; 32], NOW) != Unknown);

@@ -43,7 +43,7 @@ pub use audit::{AUDIT_TOPIC, AuditKind, AuditedCall, AuditedError, AuditedReques
 pub use credential::Credential;
 pub use entry::{AccountEntry, ImportPart, User};
 pub use error::{AccessError, CredentialFault};
-pub use identity::{Explanation, Identity, Method, Verdict};
+pub use identity::{AccessReason, Explanation, Identity, Method};
 pub use logins::FailedLogins;
 pub use outbox::{AuditEvent, AuditOutbox};
 pub use quota::{Direction, InFlight, QuotaKind, Rate, RequestKind};

@@ -28,7 +28,7 @@ const SITE_CHECKS_MAX: usize = 1_024;
 const CHECKS_MAX: usize = 16_384;
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum LaneId {
+enum FifoId {
     Login(Login),
     Address(IpAddr),
     Site(IpAddr),
@@ -37,36 +37,36 @@ enum LaneId {
 }
 
 #[derive(Debug, Default)]
-struct Lane {
+struct Fifo {
     /// Tokio's mutex is first in, first out.
     front: Arc<tokio::sync::Mutex<()>>,
     places: usize,
 }
 
-type Lanes = Arc<Mutex<BTreeMap<LaneId, Lane>>>;
+type Fifos = Arc<Mutex<BTreeMap<FifoId, Fifo>>>;
 
 /// A place in a lane. The lane is removed with its last place.
-struct Place {
-    lanes: Lanes,
-    id: LaneId,
+struct FifoSlot {
+    fifos: Fifos,
+    id: FifoId,
     front: Option<OwnedMutexGuard<()>>,
 }
 
-impl Place {
+impl FifoSlot {
     /// `None` if the lane has `places_max` places already.
-    fn take(lanes: &Lanes, id: LaneId, places_max: usize) -> Option<Self> {
-        Some(lanes.lock().entry(id.clone()).or_default()).filter(|lane| lane.places < places_max)?.places += 1;
-        Some(Self { lanes: Arc::clone(lanes), id, front: None })
+    fn take(fifos: &Fifos, id: FifoId, places_max: usize) -> Option<Self> {
+        Some(fifos.lock().entry(id.clone()).or_default()).filter(|fifo| fifo.places < places_max)?.places += 1;
+        Some(Self { fifos: Arc::clone(fifos), id, front: None })
     }
 }
 
-impl Drop for Place {
+impl Drop for FifoSlot {
     fn drop(&mut self) {
         self.front = None;
-        let mut lanes = self.lanes.lock();
-        match lanes.get_mut(&self.id) {
-            Some(lane) if lane.places > 1 => lane.places -= 1,
-            _ => _ = lanes.remove(&self.id),
+        let mut fifos = self.fifos.lock();
+        match fifos.get_mut(&self.id) {
+            Some(fifo) if fifo.places > 1 => fifo.places -= 1,
+            _ => _ = fifos.remove(&self.id),
         }
     }
 }
@@ -75,9 +75,9 @@ impl Drop for Place {
 #[derive(Debug, Default)]
 pub struct PasswordChecks {
     logins: Mutex<Logins>,
-    lanes: Lanes,
+    fifos: Fifos,
     /// Each check has a place here for all shared lanes that it will pass.
-    admitted: Lanes,
+    admitted: Fifos,
 }
 
 impl PasswordChecks {
@@ -87,12 +87,12 @@ impl PasswordChecks {
 
     /// Runs the check of a guess in its turn. `None` if too many wait.
     pub async fn check(&self, login: Login, check: impl FnOnce() -> bool + Send + 'static) -> Option<bool> {
-        let shared = [LaneId::Address(login.address), LaneId::Site(network(login.address, SITE_BITS)), LaneId::Thread];
+        let shared = [FifoId::Address(login.address), FifoId::Site(network(login.address, SITE_BITS)), FifoId::Thread];
         let limits = shared.iter().zip([ADDRESS_CHECKS_MAX, SITE_CHECKS_MAX, CHECKS_MAX]);
         let _admitted =
-            limits.map(|(id, most)| Place::take(&self.admitted, id.clone(), most)).collect::<Option<Vec<_>>>()?;
+            limits.map(|(id, most)| FifoSlot::take(&self.admitted, id.clone(), most)).collect::<Option<Vec<_>>>()?;
 
-        self.run(LaneId::Login(login), &shared, check).await
+        self.run(FifoId::Login(login), &shared, check).await
     }
 
     /// Runs the hash of a new password in its turn. `None` if too many of the same administrator wait.
@@ -101,13 +101,13 @@ impl PasswordChecks {
         administrator: Principal,
         hash: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        self.run(LaneId::Administrator(administrator), &[LaneId::Thread], hash).await
+        self.run(FifoId::Administrator(administrator), &[FifoId::Thread], hash).await
     }
 
     async fn run<T: Send + 'static>(
         &self,
-        own: LaneId,
-        shared: &[LaneId],
+        own: FifoId,
+        shared: &[FifoId],
         hash: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
         let mut places = vec![self.reach_front(own, WAITING_MAX).await?];
@@ -124,9 +124,9 @@ impl PasswordChecks {
     }
 
     /// Waits for the front of a lane. `None` if the lane has `places_max` places already.
-    async fn reach_front(&self, id: LaneId, places_max: usize) -> Option<Place> {
-        let mut place = Place::take(&self.lanes, id, places_max)?;
-        let front = Arc::clone(&self.lanes.lock().get(&place.id)?.front);
+    async fn reach_front(&self, id: FifoId, places_max: usize) -> Option<FifoSlot> {
+        let mut place = FifoSlot::take(&self.fifos, id, places_max)?;
+        let front = Arc::clone(&self.fifos.lock().get(&place.id)?.front);
         place.front = Some(front.lock_owned().await);
         Some(place)
     }
@@ -144,7 +144,7 @@ mod tests {
     async fn behind(flood: impl Fn(usize) -> Login, other: Login) -> (usize, usize) {
         let checks = PasswordChecks::default();
         let order = Arc::new(Mutex::new(Vec::new()));
-        let busy = checks.reach_front(LaneId::Thread, 1).await;
+        let busy = checks.reach_front(FifoId::Thread, 1).await;
         let check = |login: Login| {
             let order = Arc::clone(&order);
             let note = checks.check(login.clone(), move || {
@@ -162,7 +162,7 @@ mod tests {
         drop(busy);
         join_all(waiting).await;
 
-        assert!(checks.lanes.lock().is_empty());
+        assert!(checks.fifos.lock().is_empty());
         (order.lock().iter().position(|login| *login == other).unwrap(), refused)
     }
 
@@ -170,7 +170,7 @@ mod tests {
     #[tokio::test]
     async fn waiting_checks_are_limited() {
         let checks = PasswordChecks::default();
-        let _busy = checks.reach_front(LaneId::Thread, 1).await;
+        let _busy = checks.reach_front(FifoId::Thread, 1).await;
         let login = |user: usize| Login::new([192, 0, 2, 1].into(), Principal::user(&user.to_string()));
 
         let mut waiting = Vec::from_iter((0..1_000).map(|user| Box::pin(checks.check(login(user), || true))));

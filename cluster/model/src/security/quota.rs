@@ -101,12 +101,12 @@ pub enum RequestKind {
 #[derive(Debug)]
 pub struct Meter {
     rate: Rate,
-    used: Mutex<Used>,
+    used: Mutex<MeterUsage>,
 }
 
 /// For each rate, the monotonic time at which it would have allowed all that was used.
 #[derive(Debug, Default)]
-struct Used {
+struct MeterUsage {
     requests: Nanos,
     bytes_in: Nanos,
     bytes_out: Nanos,
@@ -140,13 +140,13 @@ impl Meter {
 
 /// The meters of one caller: that of its principal, then those of its tokens from parent to child. So the locks are
 /// always taken in one order.
-pub type Chain = Arc<[Arc<Meter>]>;
+pub type MeterChain = Arc<[Arc<Meter>]>;
 
 /// Counts a request in all meters, or in none. With `holds`, it is in flight until the result is dropped.
 ///
 /// # Errors
 /// The limit that keeps the request waiting for the longest time, and that time.
-pub fn admit(meters: &Chain, now: Duration, kind: RequestKind, holds: bool) -> Result<InFlight, Refusal> {
+pub fn admit(meters: &MeterChain, now: Duration, kind: RequestKind, holds: bool) -> Result<InFlight, Refusal> {
     count_request(meters, nanos(now), kind, holds, None)?;
     Ok(InFlight(holds.then(|| Arc::clone(meters))))
 }
@@ -194,7 +194,7 @@ fn limiting_in_flight(meters: &[Arc<Meter>]) -> impl Iterator<Item = &Arc<Meter>
 }
 
 /// Counts a request as in flight, whatever the limits are.
-pub fn hold(meters: &Chain) -> InFlight {
+pub fn count_in_flight(meters: &MeterChain) -> InFlight {
     limiting_in_flight(meters).for_each(|meter| meter.used.lock().in_flight += 1);
     InFlight(Some(Arc::clone(meters)))
 }
@@ -241,7 +241,7 @@ impl QuotaWait {
 
 /// A request that counts as in flight until this is dropped.
 #[derive(Debug, Default)]
-pub struct InFlight(Option<Chain>);
+pub struct InFlight(Option<MeterChain>);
 
 impl InFlight {
     /// Whether a quota limits the request's bytes in this direction.
@@ -275,7 +275,7 @@ impl Meters {
     pub fn of(&self, owner: String, rate: Rate, now: Duration) -> Arc<Meter> {
         let mut table = self.0.lock();
         if table.meters.len() >= (2 * table.kept).max(METERS_KEPT_MIN) {
-            let is_in_debt = |used: &Used| used.requests.max(used.bytes_in).max(used.bytes_out) > nanos(now);
+            let is_in_debt = |used: &MeterUsage| used.requests.max(used.bytes_in).max(used.bytes_out) > nanos(now);
             table.meters.retain(|_, meter| Arc::strong_count(meter) > 1 || is_in_debt(&meter.used.lock()));
             table.kept = table.meters.len();
         }

@@ -89,7 +89,7 @@ async fn a_damaged_log_is_reported() {
 /// is lost, even if the power is cut later.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partition_recovers_without_a_restart() {
-    let soon = |config: &mut BrokerConfig| config.mending_backoff = Duration::from_millis(60);
+    let soon = |config: &mut BrokerConfig| config.repair_backoff = Duration::from_millis(60);
     let node = Node::start_as(Faulty::new(), SharedMetadata::new(), soon).await;
     let topic = node.topic("t", &[]).await;
     node.produce(&topic, &["kept"]).await.unwrap();
@@ -141,7 +141,7 @@ async fn a_full_disk_is_reported() {
 /// offset.
 #[tokio::test(flavor = "multi_thread")]
 async fn records_that_a_failed_sync_loses_end_the_epoch() {
-    let soon = |config: &mut BrokerConfig| config.mending_backoff = Duration::from_millis(60);
+    let soon = |config: &mut BrokerConfig| config.repair_backoff = Duration::from_millis(60);
     for seed in 0..20 {
         let node = Node::start_as(Faulty::new(), SharedMetadata::new(), soon).await;
         let topic = node.topic("t", &[("durability", "replicated")]).await;

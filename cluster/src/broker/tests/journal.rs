@@ -9,7 +9,7 @@ const PARTITIONS: u32 = 24;
 async fn start() -> (Node, Arc<Topic>) {
     let node = Node::start_as(Faulty::new(), SharedMetadata::new(), |config| {
         config.journal_bytes = 256 << 10;
-        config.mending_backoff = Duration::from_millis(30);
+        config.repair_backoff = Duration::from_millis(30);
     })
     .await;
     let new = NewTopic {

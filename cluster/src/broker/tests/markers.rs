@@ -6,8 +6,8 @@ use tidegate_types::Outcome::{self, Abort, Commit};
 use tidegate_types::{BatchBuilder, Encoding, LeaderEpoch, ProducerEpoch, RecordSetBuilder};
 
 use super::*;
-use crate::append::Payload;
 use crate::forward::LeaderWait;
+use crate::stored::append::Payload;
 use crate::subscription::{ReadBound, Subscription};
 
 const FIRST: PartitionIndex = PartitionIndex::new(0);
@@ -32,7 +32,7 @@ impl Open {
         set.push(broker.now(), Encoding::Text, Some(b"k"), Some(value.as_bytes()), [].into_iter()).unwrap();
         let mut batch = BatchBuilder::with_capacity(0);
         batch.push(&set.finish());
-        let payload = Payload::Batches(vec![batch.finish_transactional(producer.stamp(0))]);
+        let payload = Payload::Batches(vec![batch.finish_transactional(producer.with_sequence(0))]);
 
         let slot =
             broker.appends().to(first_of(broker), Some(LONG), None).reserve(100, broker.request_memory()).unwrap();

@@ -14,8 +14,8 @@ use tidegate_types::{ClusterId, ErrorCode, Limits, NodeId, Offset, PartitionInde
 use uuid::Uuid;
 
 use super::*;
-use crate::config::*;
 use crate::limits::{Limit, LimitKind};
+use crate::node::config::*;
 use crate::peer::NoPeers;
 use crate::subscription::{FetchLimits, Fetched, OffsetQuery, OffsetReset, StartPosition};
 use crate::{
@@ -98,7 +98,7 @@ fn config() -> BrokerConfig {
         scan_pause: Duration::ZERO,
         producer_expiration: PRODUCER_EXPIRATION,
         // Not during a test: tests of faults look at the failed partitions.
-        mending_backoff: Duration::from_secs(36_000),
+        repair_backoff: Duration::from_secs(36_000),
         journal_bytes: 0,
         idempotency_memory: IDEMPOTENCY_MEMORY,
     }

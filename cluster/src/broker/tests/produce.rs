@@ -259,7 +259,7 @@ async fn internal_topics_belong_to_the_node() {
 
 /// A small batch that unpacks to more than a batch may have stays compressed, whatever codec the topic wants.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_batch_that_unpacks_to_too_much_stays_packed() {
+async fn a_batch_that_expands_too_much_stays_compressed() {
     let node = Node::start(Faulty::new()).await;
     let topic = node.topic("t", &[("compression.type", "uncompressed")]).await;
     let limits = Limits::default();

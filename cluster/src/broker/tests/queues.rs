@@ -1,15 +1,15 @@
 //! Queues on a disk that loses power, and beside retention.
 
-use tidegate_machines::coordinator::{Answer, StateMachine as _, Step};
+use tidegate_machines::coordinator::{Answer, CallBatch, StateMachine as _};
 use tidegate_machines::queues::QueueCoordinator;
-use tidegate_machines::queues::calls::{Ask, Call, Findings, QueueCall, Reply};
-use tidegate_model::queues::{DeadLetterChoice, End, Outcome, Priority, Scan, ScannedRecord, SourceIndex, Verdict};
+use tidegate_machines::queues::calls::{AcquireRequest, Call, QueueCall, Reply, ScanResults};
+use tidegate_model::queues::{AckType, DeadLetterChoice, End, Outcome, Priority, Scan, ScannedRecord, SourceIndex};
 use tidegate_types::GroupId;
 use tidegate_types::record::Header;
 use tidegate_types::record::schedule;
 
 use super::*;
-use crate::{DeadLetters, Job, NewRecord, QueueChange, QueueFigures, ReceiveRequest, Settle};
+use crate::{DeadLetters, Job, NewRecord, QueueChange, QueueStats, ReceiveRequest, RecordAck};
 
 const FIRST: PartitionIndex = PartitionIndex::new(0);
 const HOUR_MS: u64 = 3_600_000;
@@ -33,25 +33,25 @@ impl Node {
     }
 
     async fn acknowledge(&self, job: &Job) -> Outcome {
-        self.settle(job, Verdict::Ack).await
+        self.settle(job, AckType::Ack).await
     }
 
-    async fn settle(&self, job: &Job, verdict: Verdict) -> Outcome {
-        let verdict = Settle { receipt: job.receipt.clone(), verdict, error: None };
-        self.gateway.settle(&name(), vec![verdict]).await.unwrap()[0]
+    async fn settle(&self, job: &Job, ack_type: AckType) -> Outcome {
+        let ack = RecordAck { receipt: job.receipt.clone(), ack_type, error: None };
+        self.gateway.settle(&name(), vec![ack]).await.unwrap()[0]
     }
 
-    async fn figures_when(&self, is_meant: impl Fn(&QueueFigures) -> bool) -> QueueFigures {
-        let look = async {
+    async fn stats_when(&self, is_meant: impl Fn(&QueueStats) -> bool) -> QueueStats {
+        let poll = async {
             loop {
-                let figures = self.gateway.describe_queue(&name()).await.unwrap().figures;
-                if is_meant(&figures) {
-                    return figures;
+                let stats = self.gateway.describe_queue(&name()).await.unwrap().stats;
+                if is_meant(&stats) {
+                    return stats;
                 }
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        tokio::time::timeout(LONG, look).await.unwrap()
+        tokio::time::timeout(LONG, poll).await.unwrap()
     }
 }
 
@@ -67,7 +67,7 @@ async fn leases_and_acknowledgements_survive_a_power_cut() {
         let job = node.receive().await;
         assert_eq!((job.record.record.get().offset.get(), job.delivery.number), (offset, 1));
         node = node.crash(Crash::LoseAll).await;
-        assert_eq!(node.figures_when(|_| true).await.counts.leased, 1);
+        assert_eq!(node.stats_when(|_| true).await.counts.leased, 1);
 
         assert_eq!(node.acknowledge(&job).await, Outcome::Ok);
         node = node.crash(Crash::LoseAll).await;
@@ -83,7 +83,7 @@ async fn a_lease_waits_for_its_sync() {
     let topic = node.topic("t", &[]).await;
     node.queue(&topic).await;
     node.produce(&topic, &["0"]).await.unwrap();
-    node.figures_when(|figures| figures.counts.ready == 1).await;
+    node.stats_when(|stats| stats.counts.ready == 1).await;
 
     // The power fails at the next write. No later one reaches the disk.
     node.disk.set_plan(FaultPlan { cut_at: Some(0), ..FaultPlan::default() });
@@ -124,8 +124,8 @@ async fn retention_waits_for_open_records() {
     assert_eq!(earliest_after(10).await, 10);
 
     // The totals are read before the dead-letter topic, so they can be older.
-    let figures = node.figures_when(|figures| figures.dead == 1 && figures.totals.contains_key(&End::Lost)).await;
-    assert_eq!((figures.totals[&End::Acknowledged], figures.totals[&End::Lost]), (9, 1));
+    let stats = node.stats_when(|stats| stats.dead == 1 && stats.totals.contains_key(&End::Lost)).await;
+    assert_eq!((stats.totals[&End::Acknowledged], stats.totals[&End::Lost]), (9, 1));
     node.stop().await;
 }
 
@@ -137,8 +137,8 @@ async fn retention_waits_for_an_earlier_dead_letter_topic() {
     let letters = node.topic("q.dlq", &[("retention.ms", "3600000")]).await;
     node.queue(&topic).await;
     node.produce(&topic, &["0"]).await.unwrap();
-    node.settle(&node.receive().await, Verdict::Reject).await;
-    node.figures_when(|figures| figures.dead == 1 && figures.counts.dying == 0).await;
+    node.settle(&node.receive().await, AckType::Reject).await;
+    node.stats_when(|stats| stats.dead == 1 && stats.counts.dead_lettering == 0).await;
 
     node.gateway.choose_dead_letters(&name(), &DeadLetters::Before(None), DeadLetterChoice::Redrive).await.unwrap();
     node.gateway
@@ -153,7 +153,7 @@ async fn retention_waits_for_an_earlier_dead_letter_topic() {
 
 /// A dying record that cannot be copied is reported as lost.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_record_does_not_stay_dying() {
+async fn a_damaged_record_does_not_block_dead_lettering() {
     let node = Node::start(Faulty::new()).await;
     let topic = node.topic("t", &[("segment.bytes", "1048576")]).await;
     node.queue(&topic).await;
@@ -162,14 +162,14 @@ async fn a_damaged_record_does_not_stay_dying() {
         node.produce(&topic, &[&value]).await.unwrap();
     }
     let job = node.receive().await;
-    node.figures_when(|figures| figures.unread == 0).await;
+    node.stats_when(|stats| stats.unread == 0).await;
 
     // The next start has no copy in memory.
     let node = node.crash(Crash::LoseAll).await;
     node.disk.flip_bit(Path::new("/data/t-0/00000000000000000000.log"), 500_000, 3).unwrap();
     tokio::spawn(node.gateway.clone().run_queues());
-    node.settle(&job, Verdict::Reject).await;
-    node.figures_when(|figures| figures.totals.get(&End::Lost) == Some(&1) && figures.dead == 1).await;
+    node.settle(&job, AckType::Reject).await;
+    node.stats_when(|stats| stats.totals.get(&End::Lost) == Some(&1) && stats.dead == 1).await;
     node.stop().await;
 }
 
@@ -180,21 +180,21 @@ async fn a_receive_ends_among_compacted_records() {
     let topic = compact::compacted(&node, "t").await;
     node.queue(&topic).await;
     compact::fill(&node, &topic, 0..120).await;
-    node.figures_when(|figures| figures.unread == 0).await;
+    node.stats_when(|stats| stats.unread == 0).await;
     node.broker.compact_all().await;
 
     let node = node.crash(Crash::LoseAll).await;
     let received = node.gateway.receive(&name(), &ReceiveRequest::new("w"), Vec::new()).await.unwrap();
     assert_eq!(received.jobs.len(), 0);
     let first = node.receive().await.record.record.get().offset.get();
-    assert_eq!(node.figures_when(|_| true).await.totals[&End::Compacted], first);
+    assert_eq!(node.stats_when(|_| true).await.totals[&End::Compacted], first);
     node.stop().await;
 }
 
 /// The machine of a coordinator, whose steps a test makes itself.
 struct Machine {
     machine: QueueCoordinator,
-    step: Step<<QueueCoordinator as tidegate_machines::coordinator::StateMachine>::Record>,
+    batch: CallBatch<<QueueCoordinator as tidegate_machines::coordinator::StateMachine>::Record>,
     id: tidegate_model::metadata::queue::QueueId,
 }
 
@@ -204,12 +204,12 @@ impl Machine {
         let node = Node::start(Faulty::new()).await;
         node.queue(&*node.topic("t", &[]).await).await;
         let image = node.broker.metadata().image;
-        let step = Step::new(tokio::time::Instant::now(), node.clock.wall());
+        let batch = CallBatch::new(tokio::time::Instant::now(), node.clock.wall());
         node.stop().await;
 
         let machine = QueueCoordinator::leading(PartitionIndex::new(name().partition(16)), Default::default());
-        let mut own = Self { machine, step, id: image.queues[&name()].id };
-        own.machine.begin(image, &mut own.step);
+        let mut own = Self { machine, batch, id: image.queues[&name()].id };
+        own.machine.begin(image, &mut own.batch);
 
         let offset = |number| Offset::new(number).unwrap();
         let record = |at| ScannedRecord {
@@ -218,11 +218,11 @@ impl Machine {
             priority: Priority::DEFAULT,
             due: (at > 0).then_some(tidegate_types::Timestamp::from_millis(1 << 50)),
             expires: None,
-            dies_of: None,
+            dead_reason: None,
         };
         let scan = |generation, scans| {
-            let findings = Findings { scans, ..Findings::default() };
-            QueueCall::Scan { generation, findings, paused: Vec::new(), wait: Duration::ZERO }
+            let results = ScanResults { scans, ..ScanResults::default() };
+            QueueCall::Scan { generation, results, paused: Vec::new(), wait: Duration::ZERO }
         };
         let Ok(Answer::Now(Reply::Scan(Some(plan)))) = own.call(scan(None, Vec::new())) else { panic!("no plan") };
         let offsets = offset(0)..offset(records);
@@ -238,15 +238,15 @@ impl Machine {
 
     /// One step with one call, during which other calls keep waiting.
     fn call(&mut self, call: QueueCall) -> Result<Answer<Reply>, Error> {
-        let answer = self.machine.answer(Call::Queue { id: self.id, call: Box::new(call) }, &mut self.step);
-        self.machine.finish(&mut self.step);
+        let answer = self.machine.answer(Call::Queue { id: self.id, call: Box::new(call) }, &mut self.batch);
+        self.machine.finish(&mut self.batch);
         self.machine.take_effects();
         answer
     }
 
     /// Asks for a record with a lease of 100 ms.
-    fn ask(&mut self, request: u128) -> Answer<Reply> {
-        let ask = Ask {
+    fn acquire(&mut self, request: u128) -> Answer<Reply> {
+        let acquire = AcquireRequest {
             credential: None,
             holder: "w".into(),
             request,
@@ -257,7 +257,7 @@ impl Machine {
             partitions: None,
             wait: LONG,
         };
-        self.call(QueueCall::Work { settlements: Vec::new(), ask: Some(ask) }).unwrap()
+        self.call(QueueCall::Work { settlements: Vec::new(), acquire: Some(acquire) }).unwrap()
     }
 
     fn leased(&mut self) -> usize {
@@ -271,22 +271,22 @@ impl Machine {
 #[tokio::test(flavor = "multi_thread")]
 async fn leases_end_while_calls_keep_coming() {
     let mut machine = Machine::with(1).await;
-    let _leased = machine.ask(1);
+    let _leased = machine.acquire(1);
     assert_eq!(machine.leased(), 1);
 
-    machine.step.now += Duration::from_secs(2);
+    machine.batch.now += Duration::from_secs(2);
     machine.leased();
     assert_eq!(machine.leased(), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn looks_at_a_large_queue_leave_time_for_workers() {
+async fn queries_of_a_large_queue_leave_time_for_workers() {
     let mut machine = Machine::with(40_000).await;
     let answered = (0..1_000).take_while(|_| machine.call(QueueCall::Unfinished { most: 1 }).is_ok()).count();
     assert!((2..200).contains(&answered), "{answered}");
     assert_eq!(machine.leased(), 0);
 
-    machine.step.now += Duration::from_secs(1);
+    machine.batch.now += Duration::from_secs(1);
     assert!(machine.call(QueueCall::Unfinished { most: 1 }).is_ok());
 }
 
@@ -294,36 +294,36 @@ async fn looks_at_a_large_queue_leave_time_for_workers() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiting_worker_is_woken() {
     let mut own = Machine::with(1).await;
-    let _leased = own.ask(1);
-    let Answer::Later { mut reply, .. } = own.ask(2) else { panic!("the worker does not wait") };
+    let _leased = own.acquire(1);
+    let Answer::Later { mut reply, .. } = own.acquire(2) else { panic!("the worker does not wait") };
 
-    let start = own.step.now;
-    let wall = own.step.wall;
-    let worked = (0..10).find_map(|_| {
-        own.step.now = own.machine.next_check()?;
-        own.step.wall = wall.after(own.step.now - start);
-        own.step.earliest = own.step.wall;
-        own.machine.expire(&mut own.step);
-        own.machine.finish(&mut own.step);
+    let start = own.batch.now;
+    let wall = own.batch.wall;
+    let work_reply = (0..10).find_map(|_| {
+        own.batch.now = own.machine.next_check()?;
+        own.batch.wall = wall.after(own.batch.now - start);
+        own.batch.earliest = own.batch.wall;
+        own.machine.expire(&mut own.batch);
+        own.machine.finish(&mut own.batch);
         own.machine.take_effects();
         reply.try_recv().ok()
     });
-    assert!(matches!(worked, Some(Reply::Work(worked)) if worked.grant.len() == 1));
-    assert!(own.step.now - start < Duration::from_secs(2));
+    assert!(matches!(work_reply, Some(Reply::Work(work_reply)) if work_reply.grant.len() == 1));
+    assert!(own.batch.now - start < Duration::from_secs(2));
 }
 
 /// The queue has a topic and a dead-letter topic.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_reply_to_a_scan_leaves_out_the_other_sources() {
     let mut machine = Machine::with(1).await;
-    let mut plan_after = |generation, findings| {
-        let call = QueueCall::Scan { generation, findings, paused: Vec::new(), wait: Duration::ZERO };
+    let mut plan_after = |generation, results| {
+        let call = QueueCall::Scan { generation, results, paused: Vec::new(), wait: Duration::ZERO };
         let Ok(Answer::Now(Reply::Scan(Some(plan)))) = machine.call(call) else { panic!("no plan") };
         plan
     };
 
-    let whole = plan_after(None, Findings::default());
-    let findings = Findings { starts: [(SourceIndex(0), Offset::ZERO)].into(), ..Findings::default() };
-    let partial = plan_after(Some(whole.generation), findings);
+    let whole = plan_after(None, ScanResults::default());
+    let results = ScanResults { starts: [(SourceIndex(0), Offset::ZERO)].into(), ..ScanResults::default() };
+    let partial = plan_after(Some(whole.generation), results);
     assert_eq!([whole, partial].map(|plan| (plan.sources.len(), plan.is_partial)), [(2, false), (1, true)]);
 }

@@ -62,7 +62,7 @@ impl Gateway {
 
         // A short request can take long, so it waits for a core as unpacking does.
         let replicas_min = goal.min_replication_factor.into();
-        let mut moves = self.compute(Work::Unpacking, move || propose(&topics, &racks, replicas_min)).await??;
+        let mut moves = self.compute(Work::Heavy, move || propose(&topics, &racks, replicas_min)).await??;
 
         let partitions = moves.iter().map(|proposed| proposed.partition.clone()).collect();
         let logs = self.broker.logs().describe(partitions, LeaderWait::Brief).await;

@@ -12,8 +12,8 @@ use tidegate_model::tasks::run_blocking;
 use tidegate_storage::io::DiskSpace;
 use tidegate_types::{NodeId, TopicPartition};
 
-use crate::controller::MemberChange;
 use crate::gateway::Gateway;
+use crate::membership::controller::MemberChange;
 
 /// The metadata quorum, as this node sees it.
 #[derive(Debug, Clone)]

@@ -192,7 +192,7 @@ impl Gateway {
             biased;
             reply = later => reply.map_err(|_| Error::LeaderUnavailable)?,
             () = self.until_draining() => return Err(Error::Draining),
-            () = self.until_unconfirmed() => return Err(Error::Unconfirmed),
+            () = self.until_lease_expires() => return Err(Error::NodeLeaseExpired),
         };
         self.authorize_member(group, [])?;
         Ok(reply?)
@@ -224,8 +224,10 @@ fn check_heartbeat(beat: &ConsumerHeartbeat) -> Result<(), Error> {
         ConsumerHeartbeat::JOIN if !beat.is_full() || beat.owned.as_ref().is_some_and(|owned| !owned.is_empty()) => {
             "a join needs a rebalance timeout, topics or a pattern, and an empty list of partitions"
         }
-        ConsumerHeartbeat::HOLD if instance_id.is_none() => "only a member with an instance id keeps its partitions",
-        ..ConsumerHeartbeat::HOLD => "an epoch is at least -2",
+        ConsumerHeartbeat::STATIC_LEAVE if instance_id.is_none() => {
+            "only a member with an instance id keeps its partitions"
+        }
+        ..ConsumerHeartbeat::STATIC_LEAVE => "an epoch is at least -2",
         _ => return Ok(()),
     };
     Err(violation("/member_epoch", "out-of-range", detail))

@@ -9,8 +9,8 @@ use tidegate_machines::groups::{
 };
 use tidegate_model::error::{CommitError, Error};
 use tidegate_model::log_state::PartitionRef;
-use tidegate_model::passes::{KafkaProducer, TransactionPass};
 use tidegate_model::security::{Operation, Resource};
+use tidegate_model::verification::{KafkaProducer, VerificationGuard};
 use tidegate_types::{GroupId, TopicPartition};
 
 use super::unexpected;
@@ -64,28 +64,29 @@ impl Gateway {
         }
 
         let at = self.coordinator(group).await?;
-        let pass = match client {
-            Some(client) => Some(self.offsets_pass(&at, group, client).await?),
+        let guard = match client {
+            Some(client) => Some(self.offsets_guard(&at, group, client).await?),
             None => None,
         };
-        let commit = KafkaCommit { member, offsets: checked, pass, caller: self.owner() };
+        let commit = KafkaCommit { member, offsets: checked, guard, caller: self.owner() };
         self.ask_for_offsets(&at, group, OffsetsCall::Commit(commit)).await.map(|_| refused)
     }
 
-    async fn offsets_pass(
+    async fn offsets_guard(
         &self,
         at: &PartitionRef,
         group: &GroupId,
         client: &KafkaProducer,
-    ) -> Result<TransactionPass, Error> {
-        let GroupReply::Pass(pass) = self.ask_for_offsets(at, group, OffsetsCall::Pass(client.clone())).await? else {
+    ) -> Result<VerificationGuard, Error> {
+        let GroupReply::Guard(guard) = self.ask_for_offsets(at, group, OffsetsCall::Guard(client.clone())).await?
+        else {
             return Err(unexpected());
         };
-        if !pass.is_valid() {
-            self.ask_for_passes(client, vec![at.clone()], Some(group.clone())).await?;
-            pass.confirm();
+        if !guard.is_valid() {
+            self.verify_with_coordinator(client, vec![at.clone()], Some(group.clone())).await?;
+            guard.confirm();
         }
-        Ok(pass)
+        Ok(guard)
     }
 
     /// The offsets of a group in these partitions. Without any, all its offsets in the topics that the caller may

@@ -43,7 +43,7 @@ pub struct MemberPosition {
     pub topic_id: TopicId,
     /// The leader epoch in which the member has reached that offset, if it is known.
     leader_epoch: Option<LeaderEpoch>,
-    tombstone_floor: Offset,
+    tombstone_horizon: Offset,
     /// The position before the gaps of this call.
     before: CursorPosition,
     history: Arc<TopicHistory>,
@@ -63,7 +63,7 @@ impl GroupMember {
                 CursorPosition {
                     next_offset: at.next_offset,
                     leader_epoch: at.leader_epoch,
-                    tombstone_floor: at.tombstone_floor,
+                    tombstone_horizon: at.tombstone_horizon,
                 },
             )
         };
@@ -92,7 +92,7 @@ impl GroupMember {
         for at in &mut self.assignment {
             if let Some(start) = starts.get(&at.partition) {
                 at.history = history_of(image, &at.partition);
-                at.pass_removed(*start, &mut self.gaps);
+                at.skip_removed(*start, &mut self.gaps);
             }
         }
     }
@@ -127,7 +127,7 @@ impl MemberPosition {
         let position = log.position(self.before.next_offset);
         // A client can commit any epoch.
         let epoch = self.before.leader_epoch.min(self.leader_epoch).unwrap_or(position.epoch);
-        LogPosition { epoch, tombstone_floor: self.before.tombstone_floor, ..position }
+        LogPosition { epoch, tombstone_horizon: self.before.tombstone_horizon, ..position }
     }
 
     fn resume(&mut self, log: &LogState, gaps: &mut Vec<Gap>) {
@@ -136,17 +136,17 @@ impl MemberPosition {
             gaps.push(self.move_to(kept, GapReason::Truncation));
         }
         self.leader_epoch = Some(log.epoch);
-        self.pass_removed(log.log_start, gaps);
+        self.skip_removed(log.log_start, gaps);
     }
 
-    fn pass_removed(&mut self, log_start: Offset, gaps: &mut Vec<Gap>) {
+    fn skip_removed(&mut self, log_start: Offset, gaps: &mut Vec<Gap>) {
         if log_start > self.next_offset {
             gaps.push(self.move_to(log_start, GapReason::Retention));
         }
 
-        let floor = self.history.tombstone_floor(self.partition.partition);
-        if floor > self.next_offset.max(self.tombstone_floor) {
-            self.tombstone_floor = floor;
+        let horizon = self.history.tombstone_horizon(self.partition.partition);
+        if horizon > self.next_offset.max(self.tombstone_horizon) {
+            self.tombstone_horizon = horizon;
             gaps.push(self.move_to(self.next_offset, GapReason::Compaction));
         }
     }
@@ -178,13 +178,20 @@ impl Gateway {
             let mut start = committed.unwrap_or(CursorPosition::new(earliest, None));
             if start.next_offset == Offset::ZERO || committed.is_none() {
                 // The group has no value that a removed tombstone deletes.
-                start.tombstone_floor = history.tombstone_floor(index);
+                start.tombstone_horizon = history.tombstone_horizon(index);
             }
 
             let before = known.get(&(id, index)).copied().unwrap_or(start);
-            let CursorPosition { next_offset, leader_epoch, tombstone_floor } = before;
-            let mut at =
-                MemberPosition { partition, next_offset, topic_id: id, leader_epoch, tombstone_floor, before, history };
+            let CursorPosition { next_offset, leader_epoch, tombstone_horizon } = before;
+            let mut at = MemberPosition {
+                partition,
+                next_offset,
+                topic_id: id,
+                leader_epoch,
+                tombstone_horizon,
+                before,
+                history,
+            };
             if let Some(log) = log {
                 at.resume(log, &mut gaps);
             }

@@ -158,7 +158,7 @@ impl Gateway {
         self.call(group, member, cursor, poll).await
     }
 
-    /// Removes a member. Others get its partitions at once, or with `holds` after its session timeout if it does not
+    /// Removes a member. Others get its partitions at once, or with `keeps_partitions` after its session timeout if it does not
     /// come back. With a cursor, its positions are committed first. Returns whether the member was there.
     ///
     /// # Errors
@@ -168,7 +168,7 @@ impl Gateway {
         group: &GroupId,
         member: &MemberId,
         cursor: Option<&GroupCursor>,
-        holds: bool,
+        keeps_partitions: bool,
     ) -> Result<bool, Error> {
         self.authorize_cursor(group, cursor)?;
         let coordinator = self.coordinator(group).await?;
@@ -176,7 +176,7 @@ impl Gateway {
             Some(cursor) => Some(self.progress(cursor, true).await),
             None => None,
         };
-        let leave = GroupCall::Leave { group: group.clone(), member: member.clone(), progress, holds };
+        let leave = GroupCall::Leave { group: group.clone(), member: member.clone(), progress, keeps_partitions };
         if let GroupReply::Left(was_there) = self.broker.groups().call(&coordinator, leave).await? {
             Ok(was_there)
         } else {
@@ -196,7 +196,7 @@ impl Gateway {
         let reply = tokio::select! {
             biased;
             reply = self.broker.groups().call(coordinator, call) => reply?,
-            () = self.until_unconfirmed() => return Err(Error::Unconfirmed),
+            () = self.until_lease_expires() => return Err(Error::NodeLeaseExpired),
         };
         if let GroupReply::Member(state) = reply { Ok(*state) } else { Err(unexpected()) }
     }
@@ -239,10 +239,10 @@ impl Gateway {
                     reason,
                 });
             }
-            let tombstone_floor = topic.history.tombstone_floor(at.partition);
+            let tombstone_horizon = topic.history.tombstone_horizon(at.partition);
             known.insert(
                 (topic.id, at.partition),
-                CursorPosition { next_offset: *next_offset, leader_epoch: None, tombstone_floor },
+                CursorPosition { next_offset: *next_offset, leader_epoch: None, tombstone_horizon },
             );
         }
         Ok(known)
@@ -275,7 +275,7 @@ impl Gateway {
                 (Err(Error::Member(_)), Some(before)) => {
                     return Ok((GroupMember { assignment: Vec::new(), ..before }, Vec::new()));
                 }
-                (Err(_), Some(before)) => return self.confirm().await.map(|()| (before, Vec::new())),
+                (Err(_), Some(before)) => return self.check_lease().await.map(|()| (before, Vec::new())),
                 (called, _) => called?,
             };
             guard.call = Some(state.call);
@@ -312,7 +312,7 @@ impl Gateway {
                 Box::pin(guard.allow_processing(idle_at)).await?;
             }
             // The node may have lost its standing during the wait, and the caller a right.
-            self.confirm().await?;
+            self.check_lease().await?;
             self.authorize_member(group, now.assignment.iter().map(|at| at.partition.topic.as_str()))?;
             now.note_gaps(&fetched, &self.metadata().image);
             guard.call.take_if(|_| !poll.sends_heartbeats);

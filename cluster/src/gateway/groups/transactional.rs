@@ -160,7 +160,8 @@ impl Gateway {
         for (at, committed) in described.iter().flat_map(|group| &group.offsets) {
             let key = (committed.topic_id, at.partition);
             if let Some(known) = cursor.positions.get(&key).filter(|_| owned.contains(at)) {
-                positions.insert(key, CursorPosition { tombstone_floor: known.tombstone_floor, ..committed.into() });
+                positions
+                    .insert(key, CursorPosition { tombstone_horizon: known.tombstone_horizon, ..committed.into() });
             }
         }
         Ok(GroupCursor { presented: cursor.presented, positions, origins: BTreeMap::new() })

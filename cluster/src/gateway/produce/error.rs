@@ -5,7 +5,7 @@ use tidegate_types::{BatchError, ErrorCode, PartitionIndex};
 
 use super::response::RecordPlacement;
 use super::topic_rules::RecordErrors;
-use crate::append::AppendReceipt;
+use crate::stored::append::AppendReceipt;
 
 /// Why a produce failed. Unless the variant says otherwise, nothing was written.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -60,7 +60,7 @@ pub enum ProduceError {
     },
     /// The stored batches unpack to more than a request may have.
     #[error("the batches unpack to more than {limit} bytes")]
-    UnpackedTooLarge {
+    DecompressedTooLarge {
         /// [`tidegate_types::Limits::body_bytes`].
         limit: usize,
     },
@@ -108,7 +108,7 @@ impl ProduceError {
             Self::Empty | Self::TooMany { .. } | Self::CopiesOutOfPlace(_) => ErrorCode::ValidationFailed,
             Self::TooLarge { .. } => ErrorCode::RecordTooLarge,
             Self::Batch { error, .. } => error.code(),
-            Self::UnpackedTooLarge { .. } | Self::RecordsTooLarge { .. } => ErrorCode::BodyTooLarge,
+            Self::DecompressedTooLarge { .. } | Self::RecordsTooLarge { .. } => ErrorCode::BodyTooLarge,
             Self::TwoIdentities => ErrorCode::MalformedHeader,
             Self::PartitionNotFound { error, .. } | Self::Refused(error) => error.code(),
             Self::Partial(_) => ErrorCode::PartialWrite,

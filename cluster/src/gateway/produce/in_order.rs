@@ -8,8 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use tidegate_model::error::Error;
 use tidegate_model::metadata::image::{MetadataImage, Topic};
-use tidegate_model::passes::TransactionPass;
 use tidegate_model::security::Operation;
+use tidegate_model::verification::VerificationGuard;
 use tidegate_types::producer_id::{NUMBERS_MAX, number_of};
 use tidegate_types::{BatchError, BatchHeader, Codec, Offset, PartitionIndex, RecordBatch, StoredBatch};
 use tokio::time::Instant;
@@ -17,15 +17,15 @@ use tokio::time::Instant;
 use super::error::ProduceError;
 use super::stored_batches::refused;
 use super::topic_rules::{RecordErrors, TopicRules};
-use crate::append::{Acks, AppendReceipt, Payload, PendingAppend};
 use crate::gateway::Gateway;
 use crate::gateway::cpu::Work;
 use crate::gateway::topics::restore::check_restored;
 use crate::idempotence::check_assigned;
 use crate::limits::Permits;
+use crate::stored::append::{Acks, AppendReceipt, Payload, PendingAppend};
 
 /// After this time of unpacking, other callers get the core.
-const TURN: Duration = Duration::from_millis(20);
+const TIME_SLICE: Duration = Duration::from_millis(20);
 /// Kafka does not sync, so its clients may ask for less time than a sync takes.
 const TIMEOUT_MIN: Duration = Duration::from_secs(5);
 /// Beyond this many errors of records in one request, each batch lists only its first.
@@ -45,7 +45,7 @@ pub struct SentBatch {
     /// Exactly one batch.
     pub bytes: Bytes,
     /// The consent of the coordinator, if the batch belongs to a transaction.
-    pub pass: Option<TransactionPass>,
+    pub guard: Option<VerificationGuard>,
 }
 
 /// A batch in the queue of its partition. It is written whether or not the result is awaited.
@@ -125,7 +125,7 @@ impl Gateway {
         for header in sent.iter().filter_map(|sent| BatchHeader::parse(&sent.bytes).ok()) {
             has_new_producer |= unknown_numbers.contains(&number_of(header.producer_id));
             if header.codec() != Codec::None {
-                work = Work::Unpacking;
+                work = Work::Heavy;
             }
         }
         // Another node may have just assigned the id.
@@ -136,7 +136,7 @@ impl Gateway {
         let checked = Vec::with_capacity(sent.len());
         let mut checks = Checks { gateway: self.clone(), unchecked: sent.into(), checked, listed_errors: 0 };
         loop {
-            checks = self.compute(work, move || checks.take_turn()).await?;
+            checks = self.compute(work, move || checks.run_time_slice()).await?;
             if checks.unchecked.is_empty() {
                 return Ok(checks.checked);
             }
@@ -154,7 +154,7 @@ impl Gateway {
         acks: Acks,
         deadline: Instant,
     ) -> Result<QueuedBatch, Error> {
-        let SentBatch { topic: WritableTopic(topic), partition, pass, .. } = sent;
+        let SentBatch { topic: WritableTopic(topic), partition, guard, .. } = sent;
         let partition = self.broker.partitions().leading(&topic, partition)?;
         let bytes = batch.len();
         let mut slot = partition.reserve_in_order(bytes, memory, deadline).await?;
@@ -162,22 +162,22 @@ impl Gateway {
         if self.is_draining() {
             return Err(Error::Draining);
         }
-        if self.broker.standing().is_lost() {
-            return Err(Error::Unconfirmed);
+        if self.broker.node_lease().is_expired() {
+            return Err(Error::NodeLeaseExpired);
         }
 
-        let acks = if pass.is_some() { Acks::All } else { acks };
-        slot.pass = pass;
+        let acks = if guard.is_some() { Acks::All } else { acks };
+        slot.guard = guard;
         let append = slot.send(Payload::Batches(vec![batch]), bytes, acks);
         Ok(QueuedBatch { log_start: partition.reader().log_start(), append, deadline })
     }
 }
 
 impl Checks {
-    fn take_turn(mut self) -> Self {
+    fn run_time_slice(mut self) -> Self {
         let image = self.gateway.metadata().image;
         let now = self.gateway.now();
-        let end = Instant::now() + TURN;
+        let end = Instant::now() + TIME_SLICE;
 
         while let Some(sent) = self.unchecked.pop_front() {
             let WritableTopic(topic) = &sent.topic;
@@ -201,14 +201,14 @@ impl Checks {
 fn check(sent: &SentBatch, rules: &TopicRules<'_>, image: &MetadataImage) -> Result<RecordBatch, ProduceError> {
     let stored = only_batch(&sent.bytes, rules).map_err(|error| ProduceError::Batch { batch: 0, error })?;
     let mut errors = RecordErrors::default();
-    let transaction = sent.pass.as_ref().map(|pass| pass.holder().producer);
+    let transaction = sent.guard.as_ref().map(|guard| guard.holder().producer);
     let batch = RecordBatch::validate_in(transaction, &stored, true, |record| {
         rules.check_from_kafka(record).map_err(|error| errors.keep(&stored, record, error))
     });
     let batch = batch.map_err(|error| refused(0, error, errors))?;
 
-    if let Some(stamp) = batch.producer().filter(|_| sent.pass.is_none()) {
-        check_assigned(image, stamp)?;
+    if let Some(producer) = batch.producer().filter(|_| sent.guard.is_none()) {
+        check_assigned(image, producer)?;
     }
     Ok(batch)
 }

@@ -26,7 +26,7 @@ use tidegate_model::security::{AccessError, Identity, Operation};
 use tidegate_types::limits::BATCH_HEADER_BYTES;
 use tidegate_types::record::Header;
 use tidegate_types::{
-    Limits, Offset, PartitionIndex, ProducerStamp, RecordBatch, RecordSet, RecordSetBuilder, Timestamp,
+    Limits, Offset, PartitionIndex, ProducerSequence, RecordBatch, RecordSet, RecordSetBuilder, Timestamp,
 };
 
 use self::error::ProduceError;
@@ -34,16 +34,16 @@ use self::options::{KeyRouting, ProduceOptions, key_scope};
 use self::part::Part;
 use self::partitioner::Partitioner;
 use self::pending::{FirstAttempt, PendingProduce, State};
-use self::request_identity::{RequestIdentity, RequestStamp};
+use self::request_identity::{RequestIdentity, RequestProducer};
 use self::response::RecordPlacement;
 use self::topic_rules::{NewRecord, RecordError, RecordErrors, TopicRules, limit_error};
 use super::Gateway;
 use super::topics::restore::check_restored;
 use super::topics::violation;
-use crate::append::{Acks, BatchStamps, Payload};
 use crate::forward::Slot;
-use crate::idempotence::{KeyScope, stamp_of_key};
+use crate::idempotence::{KeyScope, producer_of_key};
 use crate::partition::Partition;
+use crate::stored::append::{Acks, BatchSequences, Payload};
 
 /// A produce whose records are being read. Nothing is written before [`Produce::submit`].
 #[derive(Debug)]
@@ -52,7 +52,7 @@ pub struct Produce<'g> {
     topic: Arc<Topic>,
     rules: TopicRules<'g>,
     options: ProduceOptions,
-    stamp: Option<RequestStamp>,
+    producer: Option<RequestProducer>,
     partitioner: Partitioner,
     /// The caller's, if its token has a rule for records.
     identity: Option<Arc<Identity>>,
@@ -95,7 +95,7 @@ impl CheckedRecords {
 pub(super) struct StoredPart {
     batches: Vec<RecordBatch>,
     /// The producer and the number of records of each batch that names a producer.
-    stamps: BatchStamps,
+    sequences: BatchSequences,
     /// The number of batches that have been read.
     count: usize,
 }
@@ -138,10 +138,11 @@ impl Gateway {
         options.routing = KeyRouting::of(&topic, &options);
         let routed_over = options.routing.map(|routing| routing.used);
         let partition_count = routed_over.unwrap_or(topic.partition_count());
-        let stamp = RequestStamp::new(self, key_scope(&topic, routed_over), &options.identity, options.piece)?;
+        let producer = RequestProducer::new(self, key_scope(&topic, routed_over), &options.identity, options.piece)?;
         // A retry has to go to the same partition.
-        let keyless =
-            options.keyless_partition.or_else(|| stamp.as_ref().map(|stamp| stamp.keyless_partition(partition_count)));
+        let keyless = options
+            .keyless_partition
+            .or_else(|| producer.as_ref().map(|producer| producer.keyless_partition(partition_count)));
         Ok(Produce {
             gateway: self,
             rules: TopicRules::new(&topic.config, limits, self.broker.now()),
@@ -157,7 +158,7 @@ impl Gateway {
             is_final: false,
             topic,
             options,
-            stamp,
+            producer,
             identity,
         })
     }
@@ -166,8 +167,8 @@ impl Gateway {
 impl<'g> Produce<'g> {
     /// Adds a field of the content that a retry under the same `Idempotency-Key` must repeat.
     pub fn add_content(&mut self, field: &[u8]) {
-        if let Some(stamp) = &mut self.stamp {
-            stamp.add_content(field);
+        if let Some(producer) = &mut self.producer {
+            producer.add_content(field);
         }
     }
 
@@ -240,7 +241,7 @@ impl<'g> Produce<'g> {
 
     /// Whether a stored batch has a producer that numbers its records.
     pub fn is_numbered_batch(&self) -> bool {
-        self.batches.stamps.iter().any(|(stamp, _)| !stamp.is_idempotency_key())
+        self.batches.sequences.iter().any(|(producer, _)| !producer.is_idempotency_key())
     }
 
     /// Queues the records in all partitions, or in none. They are written in the order of these calls.
@@ -254,8 +255,8 @@ impl<'g> Produce<'g> {
             return Err(Error::Draining.into());
         }
         // The body of a request may arrive long after its head.
-        if broker.standing().is_lost() {
-            return Err(Error::Unconfirmed.into());
+        if broker.node_lease().is_expired() {
+            return Err(Error::NodeLeaseExpired.into());
         }
         if self.record_count == 0 && self.batches.count == 0 {
             return Err(ProduceError::Empty);
@@ -265,14 +266,14 @@ impl<'g> Produce<'g> {
         }
         self.check_batch_producers()?;
         self.check_batch_sizes();
-        let stamp = self.stamp.as_ref().map(RequestStamp::finish);
-        let stamps = self.parts.iter().map(|part| self.stamps_of(part)).collect::<Result<Vec<_>, _>>()?;
+        let producer = self.producer.as_ref().map(RequestProducer::finish);
+        let sequences = self.parts.iter().map(|part| self.sequences_of(part)).collect::<Result<Vec<_>, _>>()?;
         if let Some(refusal) = self.refusal() {
-            return self.search(refusal, stamp, stamps);
+            return self.search(refusal, producer, sequences);
         }
-        let next_sequence = self.next_sequence(stamp);
+        let next_sequence = self.next_sequence(producer);
         let is_keyed = self.options.identity.is_key();
-        let first_attempt = self.options.expected_offset.and_then(|_| self.first_attempt(&stamps));
+        let first_attempt = self.options.expected_offset.and_then(|_| self.first_attempt(&sequences));
         let now = broker.clock().moment().wall;
         // With `acks=none` the request ends before its records are written, and the client may send the next one.
         let is_awaited = self.options.acks != Acks::None;
@@ -280,12 +281,12 @@ impl<'g> Produce<'g> {
         let may_redirect = is_awaited && !self.options.is_pipelined && !broker.leaders().is_alone();
         let known_partitions = self.options.routing.map(|routing| routing.known);
         let mut slots = Vec::with_capacity(self.parts.len().max(1));
-        for (partition, payload) in payloads(self.parts, &stamps, self.batches, self.options.partition) {
+        for (partition, payload) in payloads(self.parts, &sequences, self.batches, self.options.partition) {
             let bytes = payload_bytes(&payload);
             let forward = || broker.appends().to(PartitionRef::new(&self.topic, partition), timeout, known_partitions);
             let slot = match self.gateway.led_here(&self.topic, partition)? {
                 Some(open) => {
-                    check_keys(&open, payload.stamps(), now)?;
+                    check_keys(&open, payload.sequences(), now)?;
                     let mut slot = open.reserve(bytes, self.gateway.request_memory())?;
                     slot.redirect = may_redirect.then(|| Box::new(forward()) as _);
                     slot.known_partitions = known_partitions;
@@ -309,10 +310,10 @@ impl<'g> Produce<'g> {
     }
 
     /// `None` unless another node can have an earlier copy of this request to one partition.
-    fn first_attempt(&self, stamps: &[BatchStamps]) -> Option<Box<FirstAttempt>> {
+    fn first_attempt(&self, sequences: &[BatchSequences]) -> Option<Box<FirstAttempt>> {
         let broker = Some(self.gateway.broker.clone()).filter(|broker| !broker.leaders().is_alone())?;
-        let stamps = stamps.first().filter(|stamps| !stamps.is_empty())?.clone();
-        Some(Box::new(FirstAttempt { broker, of: PartitionRef::new(&self.topic, self.options.partition?), stamps }))
+        let sequences = sequences.first().filter(|sequences| !sequences.is_empty())?.clone();
+        Some(Box::new(FirstAttempt { broker, of: PartitionRef::new(&self.topic, self.options.partition?), sequences }))
     }
 
     /// Ends a produce without writing it.
@@ -336,18 +337,20 @@ impl<'g> Produce<'g> {
     }
 
     /// The stamps of the batches for one partition; none if a retry cannot be recognised.
-    fn stamps_of(&self, part: &Part<'_>) -> Result<BatchStamps, Error> {
-        let Some(stamp) = &self.stamp else { return Ok(BatchStamps::new()) };
-        let RequestIdentity::Key(key) = &self.options.identity else { return Ok(vec![(stamp.finish(), part.records)]) };
+    fn sequences_of(&self, part: &Part<'_>) -> Result<BatchSequences, Error> {
+        let Some(producer) = &self.producer else { return Ok(BatchSequences::new()) };
+        let RequestIdentity::Key(key) = &self.options.identity else {
+            return Ok(vec![(producer.finish(), part.records)]);
+        };
         if !part.is_divided() {
-            return Ok(vec![(stamp.finish(), part.records)]);
+            return Ok(vec![(producer.finish(), part.records)]);
         }
         let image = self.gateway.metadata().image;
         let of_batch = |(piece, records): (u64, u32)| {
             // If `max.message.bytes` was changed to or from less than 1 MiB, a retry has other batches. It is refused,
             // because some of its records could be written twice.
-            let content = stamp.content_with(&records.to_be_bytes());
-            Ok((stamp_of_key(&image, self.gateway.caller(), self.key_scope(), key, piece, content)?, records))
+            let content = producer.content_with(&records.to_be_bytes());
+            Ok((producer_of_key(&image, self.gateway.caller(), self.key_scope(), key, piece, content)?, records))
         };
         (self.options.piece..).zip(part.batches()).map(of_batch).collect()
     }
@@ -360,26 +363,29 @@ impl<'g> Produce<'g> {
     fn search(
         self,
         refusal: ProduceError,
-        stamp: Option<ProducerStamp>,
-        stamps: Vec<BatchStamps>,
+        producer: Option<ProducerSequence>,
+        sequences: Vec<BatchSequences>,
     ) -> Result<PendingProduce, ProduceError> {
         let has_identity =
-            stamp.is_some() || (self.batches.count > 0 && self.batches.stamps.len() == self.batches.count);
+            producer.is_some() || (self.batches.count > 0 && self.batches.sequences.len() == self.batches.count);
         if self.is_final || !has_identity {
             return Err(refusal);
         }
-        let next_sequence = self.next_sequence(stamp);
+        let next_sequence = self.next_sequence(producer);
         let is_keyed = self.options.identity.is_key();
         let broker = &self.gateway.broker;
-        let records = self.parts.iter().map(|part| part.partition).zip(stamps);
-        let stored =
-            self.options.partition.filter(|_| self.batches.count > 0).map(|partition| (partition, self.batches.stamps));
+        let records = self.parts.iter().map(|part| part.partition).zip(sequences);
+        let stored = self
+            .options
+            .partition
+            .filter(|_| self.batches.count > 0)
+            .map(|partition| (partition, self.batches.sequences));
         let mut partitions = Vec::with_capacity(self.parts.len().max(1));
-        for (partition, stamps) in records.chain(stored) {
+        for (partition, sequences) in records.chain(stored) {
             if let Some(open) = self.gateway.led_here(&self.topic, partition)? {
-                check_keys(&open, stamps.iter().copied(), broker.clock().moment().wall)?;
+                check_keys(&open, sequences.iter().copied(), broker.clock().moment().wall)?;
             }
-            partitions.push((PartitionRef::new(&self.topic, partition), stamps));
+            partitions.push((PartitionRef::new(&self.topic, partition), sequences));
         }
         let state = State::Searching { broker: broker.clone(), partitions, refusal: Box::new(refusal) };
         Ok(PendingProduce {
@@ -398,7 +404,7 @@ impl<'g> Produce<'g> {
         if let Some(actual) = self.rules.excess_bytes(record) {
             let error =
                 ProduceError::TooLarge { index: Some(self.record_count), actual, limit: self.rules.batch_bytes_max };
-            if self.stamp.is_none() {
+            if self.producer.is_none() {
                 return Err(error);
             }
             self.refusal.get_or_insert(error);
@@ -463,10 +469,11 @@ impl<'g> Produce<'g> {
     }
 
     /// The sequence after this request, if its producer numbers its records.
-    fn next_sequence(&self, stamp: Option<ProducerStamp>) -> Option<i32> {
+    fn next_sequence(&self, producer: Option<ProducerSequence>) -> Option<i32> {
         let records = u32::try_from(self.record_count).unwrap_or(u32::MAX);
-        let (stamp, records) = stamp.map(|stamp| (stamp, records)).or_else(|| self.batches.stamps.first().copied())?;
-        (!stamp.is_idempotency_key()).then(|| stamp.advanced_by(records).sequence)
+        let (producer, records) =
+            producer.map(|producer| (producer, records)).or_else(|| self.batches.sequences.first().copied())?;
+        (!producer.is_idempotency_key()).then(|| producer.advanced_by(records).sequence)
     }
 
     fn place_of(&self, partition: PartitionIndex) -> Option<usize> {
@@ -491,7 +498,7 @@ impl<'g> Produce<'g> {
         }
         // The records of one request seldom spread over all partitions. A record of a few bytes takes about 100 bytes
         // in a request.
-        let share = if self.options.partition.is_some() { 1 } else { self.topic.partitions.len().clamp(1, 8) };
+        let divisor = if self.options.partition.is_some() { 1 } else { self.topic.partitions.len().clamp(1, 8) };
         let records = (self.options.request_bytes / 100 + 1).min(self.rules.limits.records_per_request);
         if self.parts.is_empty() {
             self.records.reserve(records);
@@ -499,10 +506,12 @@ impl<'g> Produce<'g> {
             self.places.resize(self.topic.partitions.len(), 0);
             self.places[partition.get() as usize] = u32::try_from(self.parts.len()).unwrap_or(u32::MAX);
         }
-        let bytes = self.options.request_bytes.min(batch_bytes_max) / share + 64;
+        let bytes = self.options.request_bytes.min(batch_bytes_max) / divisor + 64;
         let bytes = bytes.max(record.encoded_bytes_max().min(self.rules.batch_bytes_max));
-        self.parts
-            .push(Part::new(partition, RecordSetBuilder::with_capacity(self.rules.limits, records / share + 1, bytes)));
+        self.parts.push(Part::new(
+            partition,
+            RecordSetBuilder::with_capacity(self.rules.limits, records / divisor + 1, bytes),
+        ));
         Ok(self.parts.len() - 1)
     }
 }
@@ -511,22 +520,24 @@ impl<'g> Produce<'g> {
 /// other partitions.
 fn check_keys(
     partition: &Partition,
-    mut stamps: impl Iterator<Item = (ProducerStamp, u32)>,
+    mut sequences: impl Iterator<Item = (ProducerSequence, u32)>,
     now: Timestamp,
 ) -> Result<(), Error> {
-    let is_other =
-        |(stamp, _): (ProducerStamp, u32)| stamp.is_idempotency_key() && partition.keys().is_other(stamp, now.millis());
-    if stamps.any(is_other) { Err(Error::IdempotencyKeyReused) } else { Ok(()) }
+    let is_other = |(producer, _): (ProducerSequence, u32)| {
+        producer.is_idempotency_key() && partition.keys().is_other(producer, now.millis())
+    };
+    if sequences.any(is_other) { Err(Error::IdempotencyKeyReused) } else { Ok(()) }
 }
 
 /// What each partition has to write.
 fn payloads(
     parts: Vec<Part<'_>>,
-    stamps: &[BatchStamps],
+    sequences: &[BatchSequences],
     stored: StoredPart,
     partition: Option<PartitionIndex>,
 ) -> impl Iterator<Item = (PartitionIndex, Payload)> {
-    let records = parts.into_iter().zip(stamps).map(|(part, stamps)| (part.partition, part.into_payload(stamps)));
+    let records =
+        parts.into_iter().zip(sequences).map(|(part, sequences)| (part.partition, part.into_payload(sequences)));
     let stored = Some(stored.batches).filter(|batches| !batches.is_empty()).map(Payload::Batches);
     records.chain(partition.zip(stored))
 }

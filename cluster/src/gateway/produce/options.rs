@@ -8,9 +8,9 @@ use tidegate_model::security::Operation;
 use tidegate_types::{Offset, PartitionIndex};
 
 use super::request_identity::RequestIdentity;
-use crate::append::Acks;
 use crate::gateway::Gateway;
-use crate::idempotence::{KeyScope, stamp_of_key};
+use crate::idempotence::{KeyScope, producer_of_key};
+use crate::stored::append::Acks;
 
 /// What applies to all records of a produce.
 #[derive(Debug, Clone, Default)]
@@ -108,7 +108,7 @@ impl Gateway {
     async fn find_key(&self, topic: &Topic, earlier: &[u32], key: &str, piece: u64) -> Result<Option<u32>, Error> {
         let image = self.metadata().image;
         let id_with =
-            |count: &u32| Ok(stamp_of_key(&image, self.caller(), key_scope(topic, Some(*count)), key, piece, 0)?.id);
+            |count: &u32| Ok(producer_of_key(&image, self.caller(), key_scope(topic, Some(*count)), key, piece, 0)?.id);
         let ids = earlier.iter().map(id_with).collect::<Result<Vec<_>, Error>>()?;
         let old_partitions = (0..earlier.iter().copied().max().unwrap_or(0)).map(PartitionIndex::new).collect();
 

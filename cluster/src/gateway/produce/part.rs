@@ -1,10 +1,10 @@
 //! The records of one request for one partition: one batch, or several if the request may be divided.
 
 use tidegate_types::limits::{BATCH_HEADER_BYTES, COALESCE_BYTES_MAX};
-use tidegate_types::{PartitionIndex, ProducerStamp, RecordSet, RecordSetBuilder};
+use tidegate_types::{PartitionIndex, ProducerSequence, RecordSet, RecordSetBuilder};
 
 use super::topic_rules::TopicRules;
-use crate::append::Payload;
+use crate::stored::append::Payload;
 
 /// The records for one partition.
 #[derive(Debug)]
@@ -48,15 +48,15 @@ impl<'l> Part<'l> {
         self.full.iter().map(|(_, records)| *records).chain([self.records])
     }
 
-    /// What the partition has to write. `stamps` has one for each batch, or none.
-    pub(super) fn into_payload(self, stamps: &[(ProducerStamp, u32)]) -> Payload {
-        let mut stamps = stamps.iter().map(|(stamp, _)| *stamp);
+    /// What the partition has to write. `sequences` has one for each batch, or none.
+    pub(super) fn into_payload(self, sequences: &[(ProducerSequence, u32)]) -> Payload {
+        let mut sequences = sequences.iter().map(|(producer, _)| *producer);
         if self.full.is_empty() {
-            return Payload::Records { set: self.set.finish(), producer: stamps.next() };
+            return Payload::Records { set: self.set.finish(), producer: sequences.next() };
         }
         let sets = self.full.into_iter().map(|(set, _)| set).chain([self.set.finish()]);
         Payload::Batches(
-            sets.flat_map(|set| Payload::Records { set, producer: stamps.next() }.into_batches()).collect(),
+            sets.flat_map(|set| Payload::Records { set, producer: sequences.next() }.into_batches()).collect(),
         )
     }
 }

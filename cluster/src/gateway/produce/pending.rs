@@ -12,9 +12,9 @@ use tokio::time::{Instant, timeout_at};
 
 use super::error::{PartialWrite, ProduceError};
 use super::response::{PartitionResult, ProduceResponse, RecordPlacement};
-use crate::append::{Acks, AppendReceipt, BatchStamps, PendingAppend};
 use crate::broker::Broker;
 use crate::forward::PartitionCall;
+use crate::stored::append::{Acks, AppendReceipt, BatchSequences, PendingAppend};
 
 /// A produce that has been submitted. Its writes run to their end whether or not the result is awaited.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ pub struct PendingProduce {
 pub(super) struct FirstAttempt {
     pub(super) broker: Broker,
     pub(super) of: PartitionRef,
-    pub(super) stamps: BatchStamps,
+    pub(super) sequences: BatchSequences,
 }
 
 impl FirstAttempt {
@@ -46,7 +46,7 @@ impl FirstAttempt {
         if !matches!(timeout_at(deadline, self.broker.quorum().barrier()).await, Ok(Ok(_))) {
             return Err(Error::LeaderUnavailable);
         }
-        let found = search(&self.broker, vec![(self.of, self.stamps)], deadline).await;
+        let found = search(&self.broker, vec![(self.of, self.sequences)], deadline).await;
         Ok(if matches!(found[..], [(_, Err(Error::NotWritten))]) { results } else { found })
     }
 }
@@ -69,7 +69,7 @@ pub(super) enum State {
     Searching {
         broker: Broker,
         /// The partitions, and what they look for.
-        partitions: Vec<(PartitionRef, BatchStamps)>,
+        partitions: Vec<(PartitionRef, BatchSequences)>,
         /// The result if no partition has the records.
         refusal: Box<ProduceError>,
     },
@@ -129,11 +129,15 @@ impl PendingProduce {
 type PartitionResults = Vec<(PartitionIndex, Result<AppendReceipt, Error>)>;
 
 /// Asks each partition for its copy of the records. A partition without one gives [`Error::NotWritten`].
-async fn search(broker: &Broker, partitions: Vec<(PartitionRef, BatchStamps)>, deadline: Instant) -> PartitionResults {
-    let searches = partitions.into_iter().map(|(partition, stamps)| async move {
+async fn search(
+    broker: &Broker,
+    partitions: Vec<(PartitionRef, BatchSequences)>,
+    deadline: Instant,
+) -> PartitionResults {
+    let searches = partitions.into_iter().map(|(partition, sequences)| async move {
         let found = broker.leaders().call::<Option<AppendReceipt>>(
             &partition,
-            PartitionCall::Lookup { of: partition.clone(), stamps },
+            PartitionCall::Lookup { of: partition.clone(), sequences },
             false,
         );
         let found = timeout_at(deadline, found).await.unwrap_or(Err(Error::WriteTimeout));
@@ -163,7 +167,7 @@ mod tests {
     use tidegate_types::{ErrorCode, Offset};
 
     use super::*;
-    use crate::append::DuplicateStatus;
+    use crate::stored::append::DuplicateStatus;
 
     /// A failure that all partitions share is returned as itself. Otherwise the result of each partition is returned.
     #[test]

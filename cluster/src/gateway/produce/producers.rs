@@ -109,7 +109,7 @@ impl Gateway {
         if self.is_trusted() {
             return Ok(());
         }
-        let counted = self.caller.shares.count_producer_id(self.broker.fetch_context().clock.monotonic());
+        let counted = self.caller.user_limits.count_producer_id(self.broker.fetch_context().clock.monotonic());
         counted.map_err(|retry_after| AccessError::QuotaExceeded { quota: QuotaKind::NewProducers, retry_after }.into())
     }
 

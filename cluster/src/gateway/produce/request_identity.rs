@@ -1,10 +1,10 @@
 //! How a retry of a request is recognised.
 
 use tidegate_model::error::Error;
-use tidegate_types::{PartitionIndex, ProducerStamp};
+use tidegate_types::{PartitionIndex, ProducerSequence};
 
 use crate::gateway::Gateway;
-use crate::idempotence::{ContentHash, KeyScope, partition_of_stamp, stamp_of_key, stamp_of_name};
+use crate::idempotence::{ContentHash, KeyScope, partition_of_producer, producer_of_key, producer_of_name};
 
 /// How a retry of a request is recognised.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -40,12 +40,12 @@ impl RequestIdentity {
 /// The stamp of the records of a request. That of a request with a key depends on its content, which is added while the
 /// request is read.
 #[derive(Debug)]
-pub(super) struct RequestStamp {
-    stamp: ProducerStamp,
+pub(super) struct RequestProducer {
+    producer: ProducerSequence,
     content: Option<ContentHash>,
 }
 
-impl RequestStamp {
+impl RequestProducer {
     /// The stamp of the piece `piece` of a request, without content; `None` for a request without an identity.
     pub(super) fn new(
         gateway: &Gateway,
@@ -54,21 +54,21 @@ impl RequestStamp {
         piece: u64,
     ) -> Result<Option<Self>, Error> {
         let image = || gateway.metadata().image;
-        let (stamp, content) = match identity {
+        let (producer, content) = match identity {
             RequestIdentity::None => return Ok(None),
             RequestIdentity::Key(key) => {
-                (stamp_of_key(&image(), gateway.caller(), scope, key, piece, 0)?, Some(ContentHash::new(&image())?))
+                (producer_of_key(&image(), gateway.caller(), scope, key, piece, 0)?, Some(ContentHash::new(&image())?))
             }
             RequestIdentity::Sequence { producer, epoch, sequence } => {
-                (stamp_of_name(&image(), &gateway.producer_name(producer), *epoch, *sequence)?, None)
+                (producer_of_name(&image(), &gateway.producer_name(producer), *epoch, *sequence)?, None)
             }
         };
-        Ok(Some(Self { stamp, content }))
+        Ok(Some(Self { producer, content }))
     }
 
     /// The partition for records without a key.
     pub(super) fn keyless_partition(&self, partition_count: u32) -> PartitionIndex {
-        partition_of_stamp(self.stamp, partition_count)
+        partition_of_producer(self.producer, partition_count)
     }
 
     /// Adds a field of the content that a retry must repeat.
@@ -82,14 +82,14 @@ impl RequestStamp {
     pub(super) fn content_with(&self, field: &[u8]) -> i32 {
         let mut content = self.content.clone();
         content.iter_mut().for_each(|content| content.field(field));
-        content.map_or(self.stamp.sequence, ContentHash::finish)
+        content.map_or(self.producer.sequence, ContentHash::finish)
     }
 
     /// The stamp with the content so far.
-    pub(super) fn finish(&self) -> ProducerStamp {
+    pub(super) fn finish(&self) -> ProducerSequence {
         match &self.content {
-            Some(content) => ProducerStamp { sequence: content.clone().finish(), ..self.stamp },
-            None => self.stamp,
+            Some(content) => ProducerSequence { sequence: content.clone().finish(), ..self.producer },
+            None => self.producer,
         }
     }
 }

@@ -9,9 +9,9 @@ use tidegate_model::metadata::image::Topic;
 use tidegate_storage::Isolation;
 use tidegate_types::{BatchError, PartitionIndex, StoredBatches};
 
-use crate::append::{AppendReceipt, DuplicateStatus};
 use crate::gateway::Gateway;
 use crate::gateway::cpu::Work;
+use crate::stored::append::{AppendReceipt, DuplicateStatus};
 use crate::subscription::{FetchLimits, OffsetReset, StartPosition};
 
 /// Where the records of a request are.

@@ -65,7 +65,7 @@ impl Produce<'_> {
     /// # Errors
     /// As [`Produce::push`].
     #[inline]
-    pub fn push_timed(&mut self, record: &NewRecord<'_>, timing: Timing) -> Result<(), ProduceError> {
+    pub fn push_scheduled(&mut self, record: &NewRecord<'_>, timing: Timing) -> Result<(), ProduceError> {
         if timing == Timing::default() { self.push(record) } else { self.push_with_headers(record, timing) }
     }
 

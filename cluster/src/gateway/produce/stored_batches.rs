@@ -5,13 +5,13 @@ use tidegate_model::error::Error;
 use tidegate_model::security::{Operation, Resource};
 use tidegate_types::batch::chain_copies;
 use tidegate_types::record::Record;
-use tidegate_types::{BatchError, Limits, Offset, ProducerStamp, RecordBatch, StoredBatch};
+use tidegate_types::{BatchError, Limits, Offset, ProducerSequence, RecordBatch, StoredBatch};
 
 use super::Produce;
 use super::error::ProduceError;
 use super::request_identity::RequestIdentity;
 use super::topic_rules::{RecordError, RecordErrors, RecordField, RecordRule};
-use crate::idempotence::{check_assigned, stamp_of_key};
+use crate::idempotence::{check_assigned, producer_of_key};
 
 impl Produce<'_> {
     /// Adds stored batches, back to back, for the partition that the options name. They get new offsets and are written
@@ -20,7 +20,7 @@ impl Produce<'_> {
     ///
     /// # Errors
     /// [`ProduceError::TooMany`], [`ProduceError::Batch`], [`ProduceError::StoredRecords`],
-    /// [`ProduceError::UnpackedTooLarge`] or [`ProduceError::TwoIdentities`]. If a batch only breaks rules of the
+    /// [`ProduceError::DecompressedTooLarge`] or [`ProduceError::TwoIdentities`]. If a batch only breaks rules of the
     /// topic, [`Produce::submit`] returns the error.
     pub fn push_batches(
         &mut self,
@@ -48,18 +48,20 @@ impl Produce<'_> {
                 validated => validated,
             };
             let own = stored.header.producer().filter(|_| keeps_producers);
-            let given = self.stamp_of_key(self.batches.count, own)?;
+            let given = self.producer_of_key(self.batches.count, own)?;
             self.batches.count += 1;
-            self.batches.stamps.extend(own.or(given).map(|stamp| (stamp, stored.header.record_count.unsigned_abs())));
+            self.batches
+                .sequences
+                .extend(own.or(given).map(|producer| (producer, stored.header.record_count.unsigned_abs())));
             match validated {
                 Ok(batch) => self.batches.batches.push(match given {
-                    Some(stamp) => batch.with_producer(stamp),
+                    Some(producer) => batch.with_producer(producer),
                     None => batch,
                 }),
                 Err(error) => self.refusal = self.refusal.take().or(Some(error)),
             }
-            if reader.unpacked > reader.limits.body_bytes {
-                return Err(ProduceError::UnpackedTooLarge { limit: reader.limits.body_bytes });
+            if reader.decompressed > reader.limits.body_bytes {
+                return Err(ProduceError::DecompressedTooLarge { limit: reader.limits.body_bytes });
             }
         }
         Ok(())
@@ -81,7 +83,7 @@ impl Produce<'_> {
         }
         let mut errors = RecordErrors::default();
         let validated = RecordBatch::validate(stored, keeps_producer, |record| {
-            reader.unpacked += record_bytes(record);
+            reader.decompressed += record_bytes(record);
             let checked = self.rules.check_stored(record).and_then(|()| check_value(record).map_err(not_json));
             checked.map_err(|error| errors.keep(stored, record, error))
         });
@@ -90,13 +92,17 @@ impl Produce<'_> {
 
     /// The stamp of the batch at `index` in a request with an `Idempotency-Key`. It depends on the content of all
     /// batches.
-    fn stamp_of_key(&self, index: usize, own: Option<ProducerStamp>) -> Result<Option<ProducerStamp>, ProduceError> {
-        match (&self.options.identity, &self.stamp) {
+    fn producer_of_key(
+        &self,
+        index: usize,
+        own: Option<ProducerSequence>,
+    ) -> Result<Option<ProducerSequence>, ProduceError> {
+        match (&self.options.identity, &self.producer) {
             (RequestIdentity::Key(_), _) if own.is_some() => Err(ProduceError::TwoIdentities),
-            (RequestIdentity::Key(key), Some(stamp)) => {
+            (RequestIdentity::Key(key), Some(producer)) => {
                 let image = self.gateway.metadata().image;
-                let content = stamp.finish().sequence;
-                Ok(Some(stamp_of_key(&image, self.gateway.caller(), self.key_scope(), key, index as u64, content)?))
+                let content = producer.finish().sequence;
+                Ok(Some(producer_of_key(&image, self.gateway.caller(), self.key_scope(), key, index as u64, content)?))
             }
             _ => Ok(None),
         }
@@ -105,12 +111,12 @@ impl Produce<'_> {
     /// Refuses batches with a producer id that was not assigned by `POST /v1/producers`, and several batches with a
     /// producer id: if the second one were refused, the first one would be written.
     pub(super) fn check_batch_producers(&self) -> Result<(), Error> {
-        match self.batches.stamps.iter().find(|(stamp, _)| !stamp.is_idempotency_key()) {
+        match self.batches.sequences.iter().find(|(producer, _)| !producer.is_idempotency_key()) {
             None => Ok(()),
             Some(_) if self.batches.count > 1 => {
                 Err(BatchError::Rule("a request with a producer id has one batch").into())
             }
-            Some((stamp, _)) => check_assigned(&self.gateway.metadata().image, *stamp),
+            Some((producer, _)) => check_assigned(&self.gateway.metadata().image, *producer),
         }
     }
 
@@ -137,14 +143,14 @@ impl Produce<'_> {
         while let Some(stored) = reader.next()? {
             let mut errors = RecordErrors::default();
             let copy = RecordBatch::validate_copy(&stored, |record| {
-                reader.unpacked += record_bytes(record);
+                reader.decompressed += record_bytes(record);
                 let checked = check_value(record).map_err(not_json);
                 checked.map_err(|error| errors.keep(&stored, record, error))
             });
             copies.push(copy.map_err(|error| refused(copies.len(), error, errors))?);
             // One batch may unpack to more, because the log that it comes from accepted it.
-            if reader.unpacked > limits.body_bytes && copies.len() > 1 {
-                return Err(ProduceError::UnpackedTooLarge { limit: limits.body_bytes });
+            if reader.decompressed > limits.body_bytes && copies.len() > 1 {
+                return Err(ProduceError::DecompressedTooLarge { limit: limits.body_bytes });
             }
         }
         self.batches.count = copies.len();
@@ -160,12 +166,12 @@ struct BatchReader<'l> {
     /// The number of batches so far.
     count: usize,
     /// Bytes of keys, values and headers so far.
-    unpacked: usize,
+    decompressed: usize,
 }
 
 impl<'l> BatchReader<'l> {
     fn new(batches: &Bytes, limits: &'l Limits) -> Self {
-        Self { rest: batches.clone(), limits, count: 0, unpacked: 0 }
+        Self { rest: batches.clone(), limits, count: 0, decompressed: 0 }
     }
 
     fn next(&mut self) -> Result<Option<StoredBatch>, ProduceError> {

@@ -115,7 +115,7 @@ impl Gateway {
         let settings = change.of_new(name)?;
         self.authorize_creation(name, &settings)?;
         if let Some(source) = settings.filter.clone() {
-            let compiled = self.compute(Work::Unpacking, move || Expression::compile(&source).map(drop)).await?;
+            let compiled = self.compute(Work::Heavy, move || Expression::compile(&source).map(drop)).await?;
             compiled.map_err(|detail| violation("/filter", "invalid-expression", detail))?;
         }
         match self.describe_group(name).await {

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidegate_machines::queues::calls::{Burials, LossReport, QueueCall, Reply};
+use tidegate_machines::queues::calls::{DeadLetterBatch, LossReport, QueueCall, Reply};
 use tidegate_model::error::Error;
 use tidegate_model::metadata::image::Topic;
 use tidegate_model::metadata::queue::{QueueDefinition, QueueId};
@@ -23,7 +23,7 @@ use tidegate_types::record::schedule::{self, Schedule};
 use tidegate_types::{Encoding, Limits, PartitionIndex, Record, TopicName};
 use tokio::time::{Instant, sleep};
 
-use super::duties::{ERROR_PAUSE, StallReport, WORK_WAIT};
+use super::background::{ERROR_PAUSE, StallReport, WORK_WAIT};
 use super::read::{QueueRecord, Reader, header};
 use crate::StallCause;
 use crate::gateway::{Gateway, NewRecord, PendingProduce, ProduceError, ProduceOptions, RequestIdentity};
@@ -57,17 +57,17 @@ impl Gateway {
             }
 
             let wait = if is_stuck { Duration::ZERO } else { WORK_WAIT };
-            round = match self.ask_own(queue, QueueCall::Bury { ends, reported, from: next, wait }).await {
-                Ok(Reply::Bury(burials)) => Box::pin(self.bury(queue, burials, &mut quota)).await,
+            round = match self.call_own_queue(queue, QueueCall::DeadLetter { ends, reported, from: next, wait }).await {
+                Ok(Reply::DeadLetter(batch)) => Box::pin(self.write_dead_letter_batch(queue, batch, &mut quota)).await,
                 _ => Round::default(),
             };
         }
     }
 
-    async fn bury(
+    async fn write_dead_letter_batch(
         &self,
         queue: &QueueDefinition,
-        Burials { letters, losses, sources }: Burials,
+        DeadLetterBatch { letters, losses, sources }: DeadLetterBatch,
         quota: &mut QuotaWait,
     ) -> Round {
         let Some(name) = queue.settings.dead_letter_topic.as_ref().filter(|_| letters.len() + losses.len() > 0) else {
@@ -180,7 +180,7 @@ impl Gateway {
         let Address { source: SourceIndex(source), offset } = letter.address;
         let Record { key, value, encoding, .. } = record;
         let copy = NewRecord { partition: None, key, encoding, value, headers: &headers, timestamp: None };
-        self.write_letter(queue, topic, &format!("{} {source} {offset}", letter.serial), &copy)
+        self.write_dead_letter(queue, topic, &format!("{} {source} {offset}", letter.serial), &copy)
     }
 
     fn report_loss(
@@ -214,11 +214,11 @@ impl Gateway {
             headers: &headers,
             timestamp: None,
         };
-        self.write_letter(queue, topic, &format!("lost {source} {} {}", numbers.start, numbers.end), &report)
+        self.write_dead_letter(queue, topic, &format!("lost {source} {} {}", numbers.start, numbers.end), &report)
     }
 
     /// A record at the node's limits has to fit with its further headers.
-    fn write_letter(
+    fn write_dead_letter(
         &self,
         queue: &QueueDefinition,
         topic: &Topic,

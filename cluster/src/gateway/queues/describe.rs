@@ -25,7 +25,7 @@ use crate::limits::Permit;
 use crate::{PushStatus, ShareMember, Stall, StallCause};
 
 /// How long a list waits for the coordinators, and a description for the records that it shows.
-const LOOK_TIMEOUT: Duration = Duration::from_secs(2);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The records of one look, and their bytes. The first one may exceed these.
 const PEEK_RECORDS_MAX: usize = 1_000;
 const PEEK_BYTES_MAX: usize = 4 << 20;
@@ -36,12 +36,12 @@ pub struct QueueOverview {
     /// The queue.
     pub queue: Arc<QueueDefinition>,
     /// `None` if its coordinator has not answered.
-    pub figures: Option<QueueFigures>,
+    pub stats: Option<QueueStats>,
 }
 
 /// How far a queue is.
 #[derive(Debug, Clone)]
-pub struct QueueFigures {
+pub struct QueueStats {
     /// The open records.
     pub counts: Counts,
     /// The offsets that it has not read yet, also those that its filter will leave out.
@@ -66,7 +66,7 @@ pub struct QueueDescription {
     /// The queue.
     pub queue: Arc<QueueDefinition>,
     /// Its figures.
-    pub figures: QueueFigures,
+    pub stats: QueueStats,
     /// The first record of each of the keys with the most records, and their number. Empty unless the caller may work.
     pub longest_keys: Vec<(PeekedRecord, usize)>,
     /// How its pushes fare.
@@ -86,7 +86,7 @@ pub struct PeekedRecord {
 
 /// A dead letter that is neither redriven nor discarded.
 #[derive(Debug, Clone)]
-pub struct PeekedLetter {
+pub struct PeekedDeadLetter {
     /// Its offset in the dead-letter topic.
     pub offset: Offset,
     /// The record.
@@ -108,7 +108,7 @@ impl Gateway {
         let image = self.metadata().image;
         let queues = image.queues.values().filter(|queue| self.sees_group(&queue.name) && is_wanted(queue));
         let queues = Vec::from_iter(queues.cloned());
-        let deadline = Instant::now() + LOOK_TIMEOUT;
+        let deadline = Instant::now() + QUERY_TIMEOUT;
 
         let coordinators = BTreeSet::from_iter(queues.iter().filter_map(|queue| self.coordinator_of_queue(queue).ok()));
         let calls = coordinators.iter().map(|at| timeout_at(deadline, self.broker.queues().call(at, Call::Summaries)));
@@ -120,14 +120,14 @@ impl Gateway {
         }
 
         let logs = self.logs_of_queues(queues.iter().filter_map(|queue| summaries.get(&queue.id))).await;
-        let deadline = Instant::now() + LOOK_TIMEOUT;
+        let deadline = Instant::now() + QUERY_TIMEOUT;
         let mut overviews = Vec::new();
         for queue in queues {
-            let mut figures = None;
+            let mut stats = None;
             if let Some(summary) = summaries.remove(&queue.id) {
-                figures = Some(self.figures(&queue, summary, &logs, deadline).await);
+                stats = Some(self.queue_stats(&queue, summary, &logs, deadline).await);
             }
-            overviews.push(QueueOverview { queue, figures });
+            overviews.push(QueueOverview { queue, stats });
         }
         overviews
     }
@@ -143,11 +143,11 @@ impl Gateway {
     /// [`QueueError`](crate::QueueError), [`Error::LeaderUnavailable`].
     pub async fn describe_queue(&self, name: &GroupId) -> Result<QueueDescription, Error> {
         let queue = self.queue(name)?;
-        let Reply::Describe(description) = self.ask_queue(&queue, QueueCall::Describe).await? else {
+        let Reply::Describe(description) = self.call_queue(&queue, QueueCall::Describe).await? else {
             return Err(unexpected());
         };
         let Description { summary, longest_keys: mut keys, push, members } = *description;
-        let deadline = Instant::now() + LOOK_TIMEOUT;
+        let deadline = Instant::now() + QUERY_TIMEOUT;
 
         // A key with one record that has never failed keeps nothing waiting.
         let is_known = |it: &SourceRef| it.has_dead_letters || queue.settings.topics.contains(&it.of.topic);
@@ -162,8 +162,8 @@ impl Gateway {
         }
 
         let logs = self.logs_of_queues([&summary].into_iter()).await;
-        let figures = self.figures(&queue, summary, &logs, deadline).await;
-        Ok(QueueDescription { queue, figures, longest_keys, push, members })
+        let stats = self.queue_stats(&queue, summary, &logs, deadline).await;
+        Ok(QueueDescription { queue, stats, longest_keys, push, members })
     }
 
     /// Looks at open records without leasing them: those in a state, those of a key, or both.
@@ -185,7 +185,7 @@ impl Gateway {
 
         let topics = &queue.settings.topics;
         let keys = key.map(|key| topics.iter().map(|topic| key_hash(topic.as_str(), key)).collect());
-        let Reply::Peek { records, sources } = self.ask_queue(&queue, QueueCall::Peek { state, keys, most }).await?
+        let Reply::Peek { records, sources } = self.call_queue(&queue, QueueCall::Peek { state, keys, most }).await?
         else {
             return Err(unexpected());
         };
@@ -202,11 +202,11 @@ impl Gateway {
         name: &GroupId,
         from: u64,
         most: usize,
-    ) -> Result<Peeked<PeekedLetter>, Error> {
+    ) -> Result<Peeked<PeekedDeadLetter>, Error> {
         let queue = self.queue_to_manage(name)?;
         within("?max_records", most, 1..=PEEK_RECORDS_MAX)?;
         let (of, log) = self.dead_letter_log(&queue).await?;
-        let Reply::Describe(description) = self.ask_queue(&queue, QueueCall::Describe).await? else {
+        let Reply::Describe(description) = self.call_queue(&queue, QueueCall::Describe).await? else {
             return Err(unexpected());
         };
 
@@ -219,7 +219,7 @@ impl Gateway {
 
         let sources = SourceRefs::from([(source, SourceRef { of, epoch: log.epoch, has_dead_letters: true })]);
         let wanted = Vec::from_iter(offsets.take(most).map(|offset| (Address { source, offset }, offset)));
-        self.read_all(&queue, &sources, wanted.into_iter(), |offset, record| PeekedLetter { offset, record }).await
+        self.read_all(&queue, &sources, wanted.into_iter(), |offset, record| PeekedDeadLetter { offset, record }).await
     }
 
     async fn read_all<K, R>(
@@ -250,13 +250,13 @@ impl Gateway {
         self.broker.logs().describe(Vec::from_iter(names), LeaderWait::Brief).await
     }
 
-    async fn figures(
+    async fn queue_stats(
         &self,
         queue: &QueueDefinition,
         summary: Summary,
         logs: &LogStates,
         deadline: Instant,
-    ) -> QueueFigures {
+    ) -> QueueStats {
         let mut unread = 0;
         let mut dead = 0;
         for (index, source) in &summary.sources {
@@ -288,7 +288,7 @@ impl Gateway {
             stalls
                 .push(Stall { cause, detail: format!("the credential that set it up has ended; set {setting} again") });
         }
-        QueueFigures { counts, unread, dead, totals, oldest_ready, waiting_workers, members, stalls }
+        QueueStats { counts, unread, dead, totals, oldest_ready, waiting_workers, members, stalls }
     }
 
     async fn oldest(&self, queue: &QueueDefinition, summary: &Summary) -> Option<Duration> {

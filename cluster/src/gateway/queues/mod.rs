@@ -6,13 +6,13 @@
 //! | `work`, `receipt` | receiving and settling records |
 //! | `describe`, `positions` | figures and open records; seeking, redriving and discarding |
 //! | `share` | Kafka's share consumers |
-//! | `duties`, `scanner`, `dead_letters` | the tasks on the node of the coordinator |
+//! | `background`, `scanner`, `dead_letters` | the tasks on the node of the coordinator |
 //! | `read` | the records at the addresses of a reply |
 
 pub(super) mod admin;
+pub(super) mod background;
 mod dead_letters;
 pub(super) mod describe;
-pub(super) mod duties;
 pub(super) mod positions;
 pub(super) mod read;
 mod receipt;
@@ -106,7 +106,7 @@ impl Gateway {
     }
 
     /// Calls the coordinator of a queue, on any node.
-    async fn ask_queue(&self, queue: &QueueDefinition, call: QueueCall) -> Result<Reply, Error> {
+    async fn call_queue(&self, queue: &QueueDefinition, call: QueueCall) -> Result<Reply, Error> {
         let call = Call::Queue { id: queue.id, call: Box::new(call) };
         match self.broker.queues().call(&self.coordinator_of_queue(queue)?, call).await {
             // Whether a queue exists is decided by the caller's metadata.

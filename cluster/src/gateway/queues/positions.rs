@@ -59,7 +59,7 @@ impl Gateway {
     /// [`QueueError::NotFound`], [`Error::LeaderUnavailable`].
     pub async fn queue_positions(&self, name: &GroupId) -> Result<Vec<QueuePosition>, Error> {
         let queue = self.queue(name)?;
-        let Reply::Unfinished(all) = self.ask_queue(&queue, QueueCall::Unfinished { most: RANGES_MAX }).await? else {
+        let Reply::Unfinished(all) = self.call_queue(&queue, QueueCall::Unfinished { most: RANGES_MAX }).await? else {
             return Err(unexpected());
         };
 
@@ -95,9 +95,9 @@ impl Gateway {
             SeekTarget::Positions(mut wanted) => {
                 wanted.iter().try_for_each(check_ranges)?;
                 within("/positions", wanted.iter().map(|it| it.open.len().saturating_sub(1)).sum(), 0..=RANGES_MAX)?;
-                let is_letter =
+                let is_dead_letter =
                     |it: &mut QueuePosition| queue.settings.dead_letter_topic.as_ref() == Some(&it.partition.topic);
-                discarded = wanted.extract_if(.., is_letter).flat_map(|position| finished(&position)).collect();
+                discarded = wanted.extract_if(.., is_dead_letter).flat_map(|position| finished(&position)).collect();
                 positions = self.checked_positions(&queue, wanted).await?;
             }
         }
@@ -105,13 +105,13 @@ impl Gateway {
         if !discarded.is_empty() {
             let (of, log) = self.dead_letter_log(&queue).await?;
             discarded.iter().try_for_each(|offsets| check_end(offsets.end.get(), &log).map(drop))?;
-            self.ask_queue(
+            self.call_queue(
                 &queue,
                 QueueCall::Choose { of, log, offsets: discarded, choice: DeadLetterChoice::Discard },
             )
             .await?;
         }
-        self.ask_queue(&queue, QueueCall::Seek { positions }).await.map(drop)
+        self.call_queue(&queue, QueueCall::Seek { positions }).await.map(drop)
     }
 
     /// Redrives or discards dead letters, and returns how many have had no choice before. The first choice stays.
@@ -142,7 +142,7 @@ impl Gateway {
                 offsets.iter().map(single).collect::<Result<_, _>>()?
             }
         };
-        match self.ask_queue(&queue, QueueCall::Choose { of, log, offsets, choice }).await? {
+        match self.call_queue(&queue, QueueCall::Choose { of, log, offsets, choice }).await? {
             Reply::Choose(count) => Ok(count),
             _ => Err(unexpected()),
         }

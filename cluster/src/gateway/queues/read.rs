@@ -15,12 +15,12 @@ use tidegate_types::record::schedule::decimal;
 use tidegate_types::{ErrorCode, Offset, OwnedRecord, PartitionIndex, Record, Timestamp, TopicName, TopicPartition};
 
 use super::{HASH_KIND, PUBLIC_HASH};
-use crate::chunks::Chunk;
 use crate::forward::Log;
 use crate::gateway::topics::restore::check_restored;
 use crate::gateway::{Gateway, Work};
 use crate::limits::LimitKind;
 use crate::subscription::LogHandle;
+use crate::subscription::chunks::Chunk;
 
 /// The bytes of one read for a worker. Its next records, and those of other workers, are likely among them.
 const READ_BYTES: usize = 128 << 10;
@@ -192,7 +192,7 @@ impl Gateway {
         }
 
         let work = Work::on_batches(&batches);
-        let chunk = self.compute(work, move || Chunk::unpack(&batches, offset..next, max_bytes)).await?;
+        let chunk = self.compute(work, move || Chunk::decode(&batches, offset..next, max_bytes)).await?;
         let chunk = Arc::new(chunk.map_err(|error| Error::OnLeader {
             code: ErrorCode::CorruptLog,
             detail: format!("{}: the batch at offset {offset} cannot be read: {error}", log.id()),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use tidegate_machines::queues::calls::{Findings, NO_MEMORY, PlannedSource, QueueCall, Reply, ScanPlan};
+use tidegate_machines::queues::calls::{NO_MEMORY, PlannedSource, QueueCall, Reply, ScanPlan, ScanResults};
 use tidegate_model::error::Error;
 use tidegate_model::metadata::image::Topic;
 use tidegate_model::metadata::queue::{Order, QueueDefinition, Start};
@@ -18,15 +18,15 @@ use tidegate_types::record::schedule::Schedule;
 use tidegate_types::{LeaderEpoch, Offset, Record, Timestamp};
 use tokio::time::{Instant, timeout};
 
-use super::duties::{ERROR_PAUSE, StallReport, WORK_WAIT};
+use super::background::{ERROR_PAUSE, StallReport, WORK_WAIT};
 use super::key_hash;
 use super::read::{end_since, header, text_header};
 use crate::StallCause;
-use crate::chunks::Chunk;
 use crate::expression::Expression;
 use crate::forward::LeaderWait;
 use crate::gateway::{Gateway, Work};
 use crate::limits::{LimitKind, Permit};
+use crate::subscription::chunks::Chunk;
 use crate::subscription::{LogChanges, LogHandle};
 
 /// What one round reads, in all sources together.
@@ -101,7 +101,7 @@ impl Gateway {
         let mut filter_memory = owner.limit(LimitKind::Queues).empty_permit();
         let filter = loop {
             let source = source.clone();
-            let compiled = owner.compute(Work::Unpacking, move || source.as_deref().map(Expression::compile)).await;
+            let compiled = owner.compute(Work::Heavy, move || source.as_deref().map(Expression::compile)).await;
             let detail = match compiled.map_err(|error| error.to_string()).and_then(Option::transpose) {
                 Ok(filter) if filter_memory.grow(filter.as_ref().map_or(0, Expression::memory)).is_ok() => {
                     break filter.map(Arc::new);
@@ -147,7 +147,7 @@ impl Scanner<'_> {
     /// Reports what is new in the logs, or waits for a change. Returns the next plan; `None` asks for a new one.
     async fn round(&mut self, plan: Option<ScanPlan>) -> Option<ScanPlan> {
         let Some(plan) = plan else {
-            return self.report(None, Findings::default()).await;
+            return self.report(None, ScanResults::default()).await;
         };
         if self.generation.replace(plan.generation) != Some(plan.generation) {
             // The coordinator has ignored or lost what it was told last.
@@ -158,23 +158,23 @@ impl Scanner<'_> {
             let Some((index, is_closed)) = self.changes.get_mut().next_now() else { break };
             self.note_change(index, is_closed);
         }
-        if self.is_troubled(&plan) || self.next_full_check <= Instant::now() {
+        if self.needs_retry(&plan) || self.next_full_check <= Instant::now() {
             self.open_logs(&plan).await;
             self.unchecked = plan.sources.iter().map(|source| source.index).collect();
             self.next_full_check = Instant::now() + WORK_WAIT;
         }
 
-        let findings = self.look(&plan).await;
-        if !findings.is_empty() {
-            let next = self.report(Some(plan), findings).await;
+        let results = self.poll_sources(&plan).await;
+        if !results.is_empty() {
+            let next = self.report(Some(plan), results).await;
             self.generation.take_if(|_| next.is_none());
             return next;
         }
 
-        let wait = if self.is_troubled(&plan) || self.is_throttled { ERROR_PAUSE } else { WORK_WAIT };
-        let call = QueueCall::Scan { generation: Some(plan.generation), findings, paused: paused(&plan), wait };
+        let wait = if self.needs_retry(&plan) || self.is_throttled { ERROR_PAUSE } else { WORK_WAIT };
+        let call = QueueCall::Scan { generation: Some(plan.generation), results, paused: paused(&plan), wait };
         tokio::select! {
-            reply = self.node.ask_own(self.queue, call) => match reply {
+            reply = self.node.call_own_queue(self.queue, call) => match reply {
                 Ok(Reply::Scan(Some(next))) => self.merge(plan, next),
                 _ => None,
             },
@@ -185,11 +185,11 @@ impl Scanner<'_> {
         }
     }
 
-    async fn report(&mut self, plan: Option<ScanPlan>, findings: Findings) -> Option<ScanPlan> {
+    async fn report(&mut self, plan: Option<ScanPlan>, results: ScanResults) -> Option<ScanPlan> {
         let generation = plan.as_ref().map(|plan| plan.generation);
         let plan = plan.unwrap_or_default();
-        let call = QueueCall::Scan { generation, findings, paused: paused(&plan), wait: Duration::ZERO };
-        match self.node.ask_own(self.queue, call).await {
+        let call = QueueCall::Scan { generation, results, paused: paused(&plan), wait: Duration::ZERO };
+        match self.node.call_own_queue(self.queue, call).await {
             Ok(Reply::Scan(Some(next))) => self.merge(plan, next),
             _ => None,
         }
@@ -210,7 +210,7 @@ impl Scanner<'_> {
         Some(ScanPlan { memory: next.memory, ..plan })
     }
 
-    fn is_troubled(&self, plan: &ScanPlan) -> bool {
+    fn needs_retry(&self, plan: &ScanPlan) -> bool {
         !self.failed.is_empty() || !self.has_room || self.logs.len() < plan.sources.len()
     }
 
@@ -224,11 +224,11 @@ impl Scanner<'_> {
 
     /// Counts the state in the memory of the node. Returns whether it fits.
     fn count_memory(&mut self, plan: &ScanPlan) -> bool {
-        let pool = self.owner.limit(LimitKind::Queues);
+        let memory_limit = self.owner.limit(LimitKind::Queues);
         self.held.take();
         // A state that is too large stays in memory, so it takes what is left.
-        let left = pool.free();
-        self.held = pool.admit(plan.memory.min(left)).ok();
+        let left = memory_limit.free();
+        self.held = memory_limit.admit(plan.memory.min(left)).ok();
         if !self.has_room {
             // The rounds without room have left records unread.
             self.next_full_check = Instant::now();
@@ -277,12 +277,12 @@ impl Scanner<'_> {
     }
 
     /// A source whose log has changed otherwise than by appends is read in the next round.
-    async fn look(&mut self, plan: &ScanPlan) -> Findings {
-        let mut findings = Findings::default();
+    async fn poll_sources(&mut self, plan: &ScanPlan) -> ScanResults {
+        let mut results = ScanResults::default();
         let mut unread = Vec::new();
         let unchecked = std::mem::take(&mut self.unchecked);
         for planned in unchecked.into_iter().filter_map(|index| Some(&plan.sources[plan.position(index)?])) {
-            match self.compare(planned, &mut findings) {
+            match self.compare(planned, &mut results) {
                 Ok(Some(offsets)) if self.has_room => unread.push((planned, offsets)),
                 Ok(_) if self.logs.contains_key(&planned.index) => _ = self.failed.remove(&planned.index),
                 Ok(_) => {}
@@ -297,7 +297,7 @@ impl Scanner<'_> {
             && (Instant::now() < self.resumes_at
                 || !self.quota.allows(self.owner.charge(Direction::Out, 0), Instant::now()));
         if self.is_throttled {
-            return findings;
+            return results;
         }
 
         let first = unread.partition_point(|(planned, _)| planned.index < self.turn);
@@ -318,29 +318,29 @@ impl Scanner<'_> {
             }
         }
         let ends = Vec::from_iter(all.iter().map(|read| read.chunk.offsets.end));
-        findings.scans = self.judge(all).await.unwrap_or_default();
+        results.scans = self.judge(all).await.unwrap_or_default();
 
         let now = self.node.now();
-        for (scan, end) in findings.scans.iter().zip(ends) {
+        for (scan, end) in results.scans.iter().zip(ends) {
             let is_delayed = !scan.records.is_empty() && scan.records.iter().all(|record| record.due > Some(now));
             if let Some(open) = self.logs.get(&scan.source).filter(|_| is_delayed && scan.offsets.end == end) {
                 self.node.broker.chunks().forget(open.log.version(), end);
             }
         }
-        findings
+        results
     }
 
     /// Adds what has happened to a log. Returns the offsets to read, if nothing has.
-    fn compare(&mut self, planned: &PlannedSource, findings: &mut Findings) -> Result<Option<Range<Offset>>, Error> {
+    fn compare(&mut self, planned: &PlannedSource, results: &mut ScanResults) -> Result<Option<Range<Offset>>, Error> {
         let Some(OpenLog { log, start }) = self.logs.get_mut(&planned.index) else { return Ok(None) };
         let readable = log.readable()?;
         if let Some(offset) = end_since(log, &planned.source, planned.known_end)? {
-            findings.truncated.push((planned.index, Start { offset, epoch: log.position(offset).epoch }));
+            results.truncated.push((planned.index, Start { offset, epoch: log.position(offset).epoch }));
             return Ok(None);
         }
         if readable.start > *start {
             *start = readable.start;
-            findings.starts.insert(planned.index, readable.start);
+            results.starts.insert(planned.index, readable.start);
             return Ok(None);
         }
         let wanted = planned.wanted.as_ref().map(|wanted| wanted.start..wanted.end.min(readable.end));
@@ -362,7 +362,7 @@ impl Scanner<'_> {
 
     async fn judge(&mut self, reads: Vec<Read>) -> Result<Vec<Scan>, Error> {
         let bytes_per_second = self.owner.bytes_within(Direction::Out, Duration::from_secs(1));
-        let judge = Judge {
+        let judge = Classifier {
             is_ordered_by_key: self.queue.settings.rules.order == Order::Key,
             filter: self.filter.clone(),
             now: self.node.clock().bounds().latest,
@@ -370,7 +370,7 @@ impl Scanner<'_> {
             records_max: ROUND_RECORDS / reads.len().max(1),
             filter_time: FILTER_TIME / u32::try_from(reads.len().max(1)).unwrap_or(u32::MAX),
         };
-        let work = if judge.filter.is_some() && !reads.is_empty() { Work::Unpacking } else { Work::Bytes(0) };
+        let work = if judge.filter.is_some() && !reads.is_empty() { Work::Heavy } else { Work::Bytes(0) };
         let scan_all = move || {
             let mut skipped_bytes = 0;
             (reads.iter().map(|read| judge.scan(read, &mut skipped_bytes)).collect(), skipped_bytes)
@@ -391,7 +391,7 @@ fn paused(plan: &ScanPlan) -> Vec<SourceIndex> {
 }
 
 /// Decides what a queue gets to know of each record.
-struct Judge {
+struct Classifier {
     is_ordered_by_key: bool,
     filter: Option<Arc<Expression>>,
     now: Timestamp,
@@ -402,7 +402,7 @@ struct Judge {
     filter_time: Duration,
 }
 
-impl Judge {
+impl Classifier {
     fn scan(&self, read: &Read, skipped_bytes: &mut usize) -> Scan {
         let mut scan =
             Scan { source: read.planned.index, offsets: read.offsets.clone(), epoch: read.epoch, records: Vec::new() };
@@ -425,7 +425,7 @@ impl Judge {
     /// `None` if the record is not for this queue.
     fn record(&self, read: &Read, record: &Record<'_>) -> Option<ScannedRecord> {
         let mut topic = read.topic.name.as_str();
-        let mut dies_of = None;
+        let mut dead_reason = None;
         if read.planned.source.has_dead_letters {
             topic = text_header(record, header::TOPIC).unwrap_or(topic);
             if text_header(record, header::REASON) == Some(header::LOST) {
@@ -435,7 +435,7 @@ impl Judge {
             match filter.evaluate(read.planned.source.of.partition, record) {
                 Ok(Some(true)) => {}
                 Ok(_) => return None,
-                Err(_) => dies_of = Some(DeadReason::FilterTooExpensive),
+                Err(_) => dead_reason = Some(DeadReason::FilterTooExpensive),
             }
         }
 
@@ -449,7 +449,7 @@ impl Judge {
             priority: priority.and_then(Priority::new).unwrap_or(Priority::DEFAULT),
             due: deliver_at,
             expires: expires_at,
-            dies_of: dies_of.or(schedule.is_none().then_some(DeadReason::InvalidHeader)),
+            dead_reason: dead_reason.or(schedule.is_none().then_some(DeadReason::InvalidHeader)),
         })
     }
 }

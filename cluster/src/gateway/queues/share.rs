@@ -53,7 +53,7 @@ impl Gateway {
 
         let session_timeout = self.metadata().image.share_config(name).times.session_timeout;
         let beat = Heartbeat { member, epoch, client_id, client_host, topics, session_timeout };
-        let Reply::Heartbeat(membership) = self.ask_queue(&queue, QueueCall::Heartbeat(beat)).await? else {
+        let Reply::Heartbeat(membership) = self.call_queue(&queue, QueueCall::Heartbeat(beat)).await? else {
             return Err(unexpected());
         };
         // A topic may have been created since the member has asked for it. Its next heartbeat assigns it.

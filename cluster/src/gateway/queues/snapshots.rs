@@ -26,7 +26,7 @@ impl Gateway {
         // The id has 48 bits, so that JavaScript reads it exactly.
         let first = || PartId { transfer: Uuid::new_v4().as_u64_pair().0 >> 16, index: 0 };
         let call = QueueCall::Export(part.unwrap_or_else(first));
-        let Reply::Export(mut part) = self.ask_queue(&queue, call).await? else { return Err(unexpected()) };
+        let Reply::Export(mut part) = self.call_queue(&queue, call).await? else { return Err(unexpected()) };
         part.sources.retain(|source| self.sees_topic(source.of.topic.as_str()));
         Ok(part)
     }
@@ -67,6 +67,6 @@ impl Gateway {
             let offsets = log.log_start..log.known_end().map(|_| log.last_stable).ok_or(Error::LeaderUnavailable)?;
             sources.push(ImportedSource { index, of, has_dead_letters, offsets, epoch: log.epoch });
         }
-        self.ask_queue(&queue, QueueCall::Import(ImportedPart { id, sources, data })).await.map(drop)
+        self.call_queue(&queue, QueueCall::Import(ImportedPart { id, sources, data })).await.map(drop)
     }
 }

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidegate_machines::queues::calls::{Ask, Call, QueueCall, Reply, Settlement, SourceRef, Worked};
+use tidegate_machines::queues::calls::{AcquireRequest, Call, QueueCall, Reply, Settlement, SourceRef, WorkReply};
 use tidegate_model::error::{Error, QueueError};
 use tidegate_model::log_state::PartitionRef;
 use tidegate_model::metadata::queue::QueueDefinition;
-use tidegate_model::queues::{Delivery, End, Outcome, Receipt, Verdict, shortened};
+use tidegate_model::queues::{AckType, Delivery, End, Outcome, Receipt, shortened};
 use tidegate_types::{GroupId, PartitionIndex, ProducerEpoch, TopicId};
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -19,10 +19,10 @@ use super::settings::{BACKOFF_MS_MAX, LEASE_MS, within};
 use super::{HASH_KIND, unexpected};
 use crate::coordinator::Recipient;
 use crate::expression::Expression;
-use crate::fetch_wait::FetchWait;
 use crate::forward::Retry;
 use crate::gateway::{Gateway, Work};
 use crate::limits::{Limit, Permit};
+use crate::subscription::fetch_wait::FetchWait;
 
 /// The records of one receive, and the verdicts of one request.
 const RECORDS_MAX: usize = 10_000;
@@ -77,8 +77,8 @@ impl ReceiveRequest {
     }
 
     /// The verdict on records that this attempt does not pass on. With a key, another attempt may have got them too.
-    const fn way_back(&self) -> Verdict {
-        if self.key.is_some() { Verdict::Unsent } else { Verdict::Release }
+    const fn release_type(&self) -> AckType {
+        if self.key.is_some() { AckType::Unsent } else { AckType::Release }
     }
 
     /// # Errors
@@ -92,11 +92,11 @@ impl ReceiveRequest {
 
 /// What a worker says of a record that it has got.
 #[derive(Debug, Clone)]
-pub struct Settle<R = String> {
+pub struct RecordAck<R = String> {
     /// The receipt of the delivery.
     pub receipt: R,
     /// What becomes of the record.
-    pub verdict: Verdict,
+    pub ack_type: AckType,
     /// The reason of a failure.
     pub error: Option<String>,
 }
@@ -140,10 +140,10 @@ impl Gateway {
     ///
     /// # Errors
     /// [`Error::Invalid`], [`QueueError::NotFound`], [`Error::LeaderUnavailable`], and the errors of a write.
-    pub async fn settle(&self, name: &GroupId, verdicts: Vec<Settle>) -> Result<Vec<Outcome>, Error> {
+    pub async fn settle(&self, name: &GroupId, acks: Vec<RecordAck>) -> Result<Vec<Outcome>, Error> {
         let queue = self.queue_to_work(name)?;
-        let (settlements, are_valid) = self.read_verdicts(&queue, verdicts)?;
-        Ok(with_invalid(self.send_verdicts(&queue, settlements).await?, &are_valid))
+        let (settlements, are_valid) = self.read_acks(&queue, acks)?;
+        Ok(with_invalid(self.send_acks(&queue, settlements).await?, &are_valid))
     }
 
     /// As [`Gateway::settle`], for a protocol that keeps the receipts of `queue` for its client.
@@ -153,26 +153,26 @@ impl Gateway {
     pub async fn settle_held(
         &self,
         queue: &QueueDefinition,
-        verdicts: impl IntoIterator<Item = Settle<Receipt>>,
+        acks: impl IntoIterator<Item = RecordAck<Receipt>>,
     ) -> Result<Vec<Outcome>, Error> {
         self.queue_to_work(&queue.name)?;
-        let settlements = Vec::from_iter(verdicts.into_iter().map(settlement));
+        let settlements = Vec::from_iter(acks.into_iter().map(settlement));
         let mut outcomes = Vec::new();
         for part in settlements.chunks(RECORDS_MAX) {
-            outcomes.extend(self.send_verdicts(queue, part.to_vec()).await?);
+            outcomes.extend(self.send_acks(queue, part.to_vec()).await?);
         }
         Ok(outcomes)
     }
 
     /// Gives records back that no worker has seen. It needs no right, and does not wait.
     pub fn give_back(&self, queue: &QueueDefinition, receipts: impl IntoIterator<Item = Receipt>) {
-        self.notify_verdict(queue, receipts, Verdict::Release);
+        self.notify_acks(queue, receipts, AckType::Release);
     }
 
-    fn notify_verdict(&self, queue: &QueueDefinition, receipts: impl IntoIterator<Item = Receipt>, verdict: Verdict) {
-        let settlements = Vec::from_iter(receipts.into_iter().map(|receipt| verdict_on(receipt, verdict)));
+    fn notify_acks(&self, queue: &QueueDefinition, receipts: impl IntoIterator<Item = Receipt>, ack_type: AckType) {
+        let settlements = Vec::from_iter(receipts.into_iter().map(|receipt| ack_of(receipt, ack_type)));
         if let Some(at) = self.coordinator_of_queue(queue).ok().filter(|_| !settlements.is_empty()) {
-            let call = Call::Queue { id: queue.id, call: Box::new(QueueCall::Work { settlements, ask: None }) };
+            let call = Call::Queue { id: queue.id, call: Box::new(QueueCall::Work { settlements, acquire: None }) };
             self.broker.queues().notify(&at, call, Recipient::AnyLeader);
         }
     }
@@ -180,7 +180,7 @@ impl Gateway {
     /// Guards the records of a receive while its answer is made.
     pub fn unsent(&self, received: &Received, request: &ReceiveRequest) -> Unsent<'_> {
         let receipts = received.jobs.iter().map(|job| job.delivery.receipt).collect();
-        Unsent { gateway: self, queue: Arc::clone(&received.queue), receipts, verdict: request.way_back() }
+        Unsent { gateway: self, queue: Arc::clone(&received.queue), receipts, ack_type: request.release_type() }
     }
 
     /// Takes verdicts, and then waits for records and leases them. Without a wait, both are one write. The lease is
@@ -192,10 +192,10 @@ impl Gateway {
         &self,
         name: &GroupId,
         request: &ReceiveRequest,
-        verdicts: Vec<Settle>,
+        acks: Vec<RecordAck>,
     ) -> Result<Received, Error> {
         let queue = self.queue_to_work(name)?;
-        let (settlements, are_valid) = self.read_verdicts(&queue, verdicts)?;
+        let (settlements, are_valid) = self.read_acks(&queue, acks)?;
         let received = self.settle_and_receive(queue, request, settlements).await?;
         Ok(Received { outcomes: with_invalid(received.outcomes, &are_valid), ..received })
     }
@@ -208,13 +208,13 @@ impl Gateway {
         &self,
         queue: &QueueDefinition,
         request: &ReceiveRequest,
-        mut verdicts: Vec<Settle<Receipt>>,
+        mut acks: Vec<RecordAck<Receipt>>,
     ) -> Result<Received, Error> {
         let current = Some(self.queue_to_work(&queue.name)?).filter(|current| current.id == queue.id);
         let current = current.ok_or_else(|| QueueError::NotFound(queue.name.clone()))?;
 
-        let last = verdicts.split_off(verdicts.len().saturating_sub(RECORDS_MAX));
-        let earlier = self.settle_held(queue, verdicts).await?;
+        let last = acks.split_off(acks.len().saturating_sub(RECORDS_MAX));
+        let earlier = self.settle_held(queue, acks).await?;
         let received = self.settle_and_receive(current, request, last.into_iter().map(settlement).collect()).await?;
         Ok(Received { outcomes: [earlier, received.outcomes].concat(), ..received })
     }
@@ -226,25 +226,26 @@ impl Gateway {
         mut settlements: Vec<Settlement>,
     ) -> Result<Received, Error> {
         request.check()?;
-        let mut ask = self.ask_of(&queue, request)?;
+        let mut acquire = self.acquire_request(&queue, request)?;
         let deadline = Instant::now() + request.max_wait;
 
         let memory = request.memory.as_ref().unwrap_or(self.response_memory()).empty_permit();
-        let mut received = Received { queue, jobs: Vec::new(), lease_ms: ask.lease_ms, outcomes: Vec::new(), memory };
+        let mut received =
+            Received { queue, jobs: Vec::new(), lease_ms: acquire.lease_ms, outcomes: Vec::new(), memory };
         let mut retry = Retry::new();
         let mut empty_grants = 0;
         loop {
             let most = if settlements.is_empty() { CALL_WAIT } else { SETTLING_WAIT };
-            ask.wait = deadline.saturating_duration_since(Instant::now()).min(most);
-            let worked = self.wait_for_grant(&received.queue, std::mem::take(&mut settlements), &ask).await?;
-            received.outcomes.extend(&worked.outcomes);
+            acquire.wait = deadline.saturating_duration_since(Instant::now()).min(most);
+            let work_reply = self.wait_for_grant(&received.queue, std::mem::take(&mut settlements), &acquire).await?;
+            received.outcomes.extend(&work_reply.outcomes);
 
-            let is_granted = !worked.grant.is_empty();
+            let is_granted = !work_reply.grant.is_empty();
             if is_granted && request.key.is_none() {
                 // A release can arrive late, so the next attempt must not get this lease.
-                ask.request = Uuid::new_v4().as_u128();
+                acquire.request = Uuid::new_v4().as_u128();
             }
-            match Box::pin(self.deliver(&mut received, &worked, request)).await {
+            match Box::pin(self.deliver(&mut received, &work_reply, request)).await {
                 Err(Error::LeaderUnavailable) if retry.again(self.broker.leaders()).await => continue,
                 delivered => delivered?,
             }
@@ -258,7 +259,7 @@ impl Gateway {
     }
 
     /// A request without a key gets one, so that this node can repeat it after a failover.
-    fn ask_of(&self, queue: &QueueDefinition, request: &ReceiveRequest) -> Result<Ask, Error> {
+    fn acquire_request(&self, queue: &QueueDefinition, request: &ReceiveRequest) -> Result<AcquireRequest, Error> {
         let secret = self.secret()?;
         let caller = self.caller().to_string();
         let own_key = request.key.as_deref().map(|key| self.own_key(key));
@@ -267,7 +268,7 @@ impl Gateway {
         };
         let hash =
             |key: &str| Uuid::from_u64_pair(half(key, b"high").cast_unsigned(), half(key, b"low").cast_unsigned());
-        Ok(Ask {
+        Ok(AcquireRequest {
             credential: self.credential(),
             holder: shortened(&request.worker),
             request: own_key.as_deref().map_or_else(Uuid::new_v4, hash).as_u128(),
@@ -284,17 +285,17 @@ impl Gateway {
         &self,
         queue: &QueueDefinition,
         settlements: Vec<Settlement>,
-        ask: &Ask,
-    ) -> Result<Worked, Error> {
+        acquire: &AcquireRequest,
+    ) -> Result<WorkReply, Error> {
         let may_give_up = settlements.is_empty();
-        let _waiting = (!ask.wait.is_zero()).then(FetchWait::begin);
+        let _waiting = (!acquire.wait.is_zero()).then(FetchWait::begin);
         let reply = tokio::select! {
             biased;
-            reply = self.ask_queue(queue, QueueCall::Work { settlements, ask: Some(ask.clone()) }) => reply?,
-            () = self.until_draining(), if may_give_up => return Ok(Worked::default()),
-            () = self.until_unconfirmed(), if may_give_up => return Err(Error::Unconfirmed),
+            reply = self.call_queue(queue, QueueCall::Work { settlements, acquire: Some(acquire.clone()) }) => reply?,
+            () = self.until_draining(), if may_give_up => return Ok(WorkReply::default()),
+            () = self.until_lease_expires(), if may_give_up => return Err(Error::NodeLeaseExpired),
         };
-        if let Reply::Work(worked) = reply { Ok(worked) } else { Err(unexpected()) }
+        if let Reply::Work(work_reply) = reply { Ok(work_reply) } else { Err(unexpected()) }
     }
 
     /// Reads the records of a grant. Those that no longer exist are finished. The first one that cannot be read or does
@@ -302,27 +303,33 @@ impl Gateway {
     ///
     /// # Errors
     /// Only if there is no job.
-    async fn deliver(&self, received: &mut Received, worked: &Worked, request: &ReceiveRequest) -> Result<(), Error> {
+    async fn deliver(
+        &self,
+        received: &mut Received,
+        work_reply: &WorkReply,
+        request: &ReceiveRequest,
+    ) -> Result<(), Error> {
         let queue = Arc::clone(&received.queue);
         let mut unsent = self.unsent(received, request);
-        unsent.receipts.extend(worked.grant.iter().map(|delivery| delivery.receipt));
+        unsent.receipts.extend(work_reply.grant.iter().map(|delivery| delivery.receipt));
         // The rights may have ended during the wait.
         self.queue_to_work(&queue.name)?;
-        self.authorize_sources(&queue, &worked.sources)?;
+        self.authorize_sources(&queue, &work_reply.sources)?;
 
         let receipts = Receipts { secret: self.secret()?, queue: queue.id };
-        let mut reader = Reader::new(self, &queue, &worked.sources);
+        let mut reader = Reader::new(self, &queue, &work_reply.sources);
         let mut settlements = Vec::new();
-        let mut rest = worked.grant.as_slice();
+        let mut rest = work_reply.grant.as_slice();
         let mut failure = None;
         while let Some((&delivery, later)) = rest.split_first().filter(|_| failure.is_none()) {
             let Delivery { receipt, .. } = delivery;
             match reader.get(receipt.address).await {
                 Ok(Ok(record)) => {
-                    if let Some(reason) = self.why_foreign(&record, worked.sources.get(&receipt.address.source)).await?
+                    if let Some(reason) =
+                        self.why_foreign(&record, work_reply.sources.get(&receipt.address.source)).await?
                     {
                         let error = Some(shortened(reason));
-                        settlements.push(Settlement { error, ..verdict_on(receipt, Verdict::Reject) });
+                        settlements.push(Settlement { error, ..ack_of(receipt, AckType::Reject) });
                         rest = later;
                         continue;
                     }
@@ -338,23 +345,23 @@ impl Gateway {
                         delivery,
                     }));
                 }
-                Ok(Err(End::Compacted)) => settlements.push(verdict_on(receipt, Verdict::Compacted)),
-                Ok(Err(_)) => settlements.push(verdict_on(receipt, Verdict::Lost)),
+                Ok(Err(End::Compacted)) => settlements.push(ack_of(receipt, AckType::Compacted)),
+                Ok(Err(_)) => settlements.push(ack_of(receipt, AckType::Lost)),
                 Err(error) => failure = Some(error),
             }
             rest = if failure.is_none() { later } else { rest };
         }
 
         // What exceeds `max_bytes` is in the answer of no attempt.
-        let way_back = if failure.is_some() { request.way_back() } else { Verdict::Release };
+        let release_type = if failure.is_some() { request.release_type() } else { AckType::Release };
         // A damaged record fails, so that it does not stay in front of the others.
         let failure = failure.filter(|_| received.jobs.is_empty());
         if let Some((error, first)) = failure.as_ref().filter(|error| error.is_damage()).zip(rest.first()) {
-            let failed = verdict_on(first.receipt, Verdict::Nack { delay_ms: None });
+            let failed = ack_of(first.receipt, AckType::Nack { delay_ms: None });
             settlements.push(Settlement { error: Some(shortened(&error.to_string())), ..failed });
         }
-        settlements.extend(rest.iter().map(|delivery| verdict_on(delivery.receipt, way_back)));
-        let settled = self.send_verdicts(&queue, settlements).await;
+        settlements.extend(rest.iter().map(|delivery| ack_of(delivery.receipt, release_type)));
+        let settled = self.send_acks(&queue, settlements).await;
 
         unsent.keep();
         // If they are not given back, their lease ends.
@@ -372,46 +379,38 @@ impl Gateway {
 
         let QueueRecord { partition: at, record, .. } = record.clone();
         let matches = move || Expression::compile(&filter).map(|filter| filter.evaluate(at.partition, &record.get()));
-        Ok(match Box::pin(self.compute(Work::Unpacking, matches)).await? {
+        Ok(match Box::pin(self.compute(Work::Heavy, matches)).await? {
             Ok(Ok(Some(true))) => None,
             Ok(Err(_)) => Some("the filter of its worker's token is too expensive for it"),
             _ => Some("the filter of its worker's token does not match it"),
         })
     }
 
-    async fn send_verdicts(
-        &self,
-        queue: &QueueDefinition,
-        settlements: Vec<Settlement>,
-    ) -> Result<Vec<Outcome>, Error> {
+    async fn send_acks(&self, queue: &QueueDefinition, settlements: Vec<Settlement>) -> Result<Vec<Outcome>, Error> {
         if settlements.is_empty() {
             return Ok(Vec::new());
         }
-        match Box::pin(self.ask_queue(queue, QueueCall::Work { settlements, ask: None })).await? {
-            Reply::Work(worked) => Ok(worked.outcomes),
+        match Box::pin(self.call_queue(queue, QueueCall::Work { settlements, acquire: None })).await? {
+            Reply::Work(work_reply) => Ok(work_reply.outcomes),
             _ => Err(unexpected()),
         }
     }
 
     /// Returns the verdicts whose receipts are valid, and for each verdict whether it is among them.
-    fn read_verdicts(
-        &self,
-        queue: &QueueDefinition,
-        verdicts: Vec<Settle>,
-    ) -> Result<(Vec<Settlement>, Vec<bool>), Error> {
-        within("", verdicts.len(), 0..=RECORDS_MAX)?;
+    fn read_acks(&self, queue: &QueueDefinition, acks: Vec<RecordAck>) -> Result<(Vec<Settlement>, Vec<bool>), Error> {
+        within("", acks.len(), 0..=RECORDS_MAX)?;
         let receipts = Receipts { secret: self.secret()?, queue: queue.id };
-        let mut settlements = Vec::with_capacity(verdicts.len());
-        let mut are_valid = Vec::with_capacity(verdicts.len());
-        for Settle { receipt, verdict, error } in verdicts {
-            match verdict {
-                Verdict::Nack { delay_ms: Some(ms) } => within("/delay_ms", ms, 0..=BACKOFF_MS_MAX.into())?,
-                Verdict::Extend { lease_ms: Some(ms) } => within("/lease_ms", ms, LEASE_MS)?,
+        let mut settlements = Vec::with_capacity(acks.len());
+        let mut are_valid = Vec::with_capacity(acks.len());
+        for RecordAck { receipt, ack_type, error } in acks {
+            match ack_type {
+                AckType::Nack { delay_ms: Some(ms) } => within("/delay_ms", ms, 0..=BACKOFF_MS_MAX.into())?,
+                AckType::Extend { lease_ms: Some(ms) } => within("/lease_ms", ms, LEASE_MS)?,
                 _ => {}
             }
             let receipt = receipts.decode(&receipt);
             are_valid.push(receipt.is_some());
-            settlements.extend(receipt.map(|receipt| settlement(Settle { receipt, verdict, error })));
+            settlements.extend(receipt.map(|receipt| settlement(RecordAck { receipt, ack_type, error })));
         }
         Ok((settlements, are_valid))
     }
@@ -433,7 +432,7 @@ impl Gateway {
         producer: ProducerEpoch,
         number: u32,
     ) -> Result<(), Error> {
-        self.ask_queue(&queue, QueueCall::Lock { producer, number, receipts }).await.map(drop)
+        self.call_queue(&queue, QueueCall::Lock { producer, number, receipts }).await.map(drop)
     }
 }
 
@@ -444,7 +443,7 @@ pub struct Unsent<'g> {
     gateway: &'g Gateway,
     queue: Arc<QueueDefinition>,
     receipts: Vec<Receipt>,
-    verdict: Verdict,
+    ack_type: AckType,
 }
 
 impl Unsent<'_> {
@@ -456,16 +455,16 @@ impl Unsent<'_> {
 
 impl Drop for Unsent<'_> {
     fn drop(&mut self) {
-        self.gateway.notify_verdict(&self.queue, self.receipts.drain(..), self.verdict);
+        self.gateway.notify_acks(&self.queue, self.receipts.drain(..), self.ack_type);
     }
 }
 
-fn verdict_on(receipt: Receipt, verdict: Verdict) -> Settlement {
-    Settlement { receipt, verdict, error: None }
+fn ack_of(receipt: Receipt, ack_type: AckType) -> Settlement {
+    Settlement { receipt, ack_type, error: None }
 }
 
-fn settlement(Settle { receipt, verdict, error }: Settle<Receipt>) -> Settlement {
-    Settlement { receipt, verdict, error: error.as_deref().map(shortened) }
+fn settlement(RecordAck { receipt, ack_type, error }: RecordAck<Receipt>) -> Settlement {
+    Settlement { receipt, ack_type, error: error.as_deref().map(shortened) }
 }
 
 /// The outcomes of all verdicts, from those of the valid ones.

@@ -138,7 +138,7 @@ impl Gateway {
         request.check_restored(topic)?;
         let fetched = self.subscribe_to(topic, partition, position, reset, isolation).await?.fetch_one(limits).await;
         // The node may have lost its standing during the wait, and the caller its right.
-        self.confirm().await?;
+        self.check_lease().await?;
         self.authorize_reading(name).and(fetched)
     }
 
@@ -163,7 +163,7 @@ impl Gateway {
             .fetch_each(limits)
             .await?;
         let allowed = self
-            .confirm()
+            .check_lease()
             .await
             .and_then(|()| self.authorize_reading(fetched.iter().map(|it| it.partition.topic.as_str())));
         allowed.map_err(|error| FetchError { partition: None, error })?;
@@ -186,7 +186,7 @@ impl Gateway {
         request.check_restored(topic)?;
         let fetched = self.subscribe_to(topic, partition, position, reset, isolation).await?.fetch_one(limits).await;
         // The node may have lost its standing during the wait, and the caller its right.
-        self.confirm().await?;
+        self.check_lease().await?;
         self.authorize_reading(name).and(fetched)
     }
 

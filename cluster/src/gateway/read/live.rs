@@ -27,7 +27,7 @@ impl Gateway {
     }
 
     /// Opens the log of a partition, wherever it is led. Waits for a partition that has just been created. The handle
-    /// checks no rights: a reader that keeps it for long uses [`Gateway::until_rights_change`].
+    /// checks no rights: a reader that keeps it for long uses [`Gateway::until_permissions_change`].
     ///
     /// # Errors
     /// [`Error::PartitionNotFound`], [`Error::LeaderUnavailable`], or why the partition is closed.
@@ -116,7 +116,7 @@ impl Gateway {
                 return Ok(None);
             };
             (has_room, index) =
-                self.compute(Work::Unpacking, move || index.extend(batches, next).map(|room| (room, index))).await??;
+                self.compute(Work::Heavy, move || index.extend(batches, next).map(|room| (room, index))).await??;
         }
         if !has_room && index.end <= from {
             return Err(Error::Overloaded { what: "indexes of the latest records of keys" });

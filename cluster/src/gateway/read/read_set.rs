@@ -20,12 +20,12 @@ use tokio::time::{Instant, sleep_until};
 
 use super::leader::{LeaderError, LedPartition};
 use super::partition_read::{PartitionRead, ReadContent, ReadEnds, ReadPosition};
-use crate::fetch_wait::FetchWait;
 use crate::forward::Log;
 use crate::gateway::Gateway;
 use crate::limits::{LimitKind, Permit};
 use crate::partition::Counts;
 use crate::stored::ReadOwner;
+use crate::subscription::fetch_wait::FetchWait;
 use crate::subscription::{FetchLimits, LogChanges};
 
 /// The memory of a partition with its watcher and its answer, or of a topic without its name.
@@ -106,7 +106,7 @@ pub struct ReadSet {
 }
 
 /// One request.
-struct Round<'g> {
+struct FetchRound<'g> {
     gateway: &'g Gateway,
     isolation: Isolation,
     max_bytes: u64,
@@ -118,12 +118,12 @@ struct Round<'g> {
     is_full: bool,
     /// Whether the reader gains nothing by waiting.
     is_urgent: bool,
-    currency: Currency,
+    leader_check: LeaderCheck,
 }
 
 /// An offset beyond the end is wrong only if this node still leads.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Currency {
+enum LeaderCheck {
     Unchecked,
     Needed,
     Confirmed,
@@ -230,7 +230,7 @@ impl ReadSet {
         let node_limits = &gateway.broker.config().limits;
         let max_wait = limits.max_wait.min(Duration::from_millis(node_limits.max_wait_ms));
         let deadline = Instant::now() + max_wait;
-        let mut round = Round {
+        let mut round = FetchRound {
             gateway,
             isolation,
             max_bytes: limits.max_bytes.min(node_limits.max_bytes) as u64,
@@ -239,7 +239,7 @@ impl ReadSet {
             files: 0,
             is_full: false,
             is_urgent: self.is_empty() || max_wait.is_zero(),
-            currency: Currency::Unchecked,
+            leader_check: LeaderCheck::Unchecked,
         };
 
         let mut waiting = None;
@@ -247,14 +247,14 @@ impl ReadSet {
             tokio::select! {
                 () = sleep_until(deadline + WAIT_MARGIN) => {}
                 () = gateway.until_draining() => {}
-                () = gateway.until_unconfirmed() => {}
+                () = gateway.until_lease_expires() => {}
             }
         });
         loop {
             self.read_due(&mut round).await;
-            if round.currency == Currency::Needed {
+            if round.leader_check == LeaderCheck::Needed {
                 let is_current = Box::pin(gateway.broker.logs().confirm_metadata()).await;
-                round.currency = if is_current { Currency::Confirmed } else { Currency::Doubtful };
+                round.leader_check = if is_current { LeaderCheck::Confirmed } else { LeaderCheck::Doubtful };
                 self.read_with = None;
                 continue;
             }
@@ -271,7 +271,7 @@ impl ReadSet {
         }
     }
 
-    async fn read_due(&mut self, round: &mut Round<'_>) {
+    async fn read_due(&mut self, round: &mut FetchRound<'_>) {
         // One change each at most: partitions that change all the time must not keep this busy.
         for _ in 0..self.slots.len() {
             let Some(change) = self.changes.next_now() else { break };
@@ -380,7 +380,7 @@ impl ReadSet {
     }
 }
 
-impl Round<'_> {
+impl FetchRound<'_> {
     /// Reads a partition as far as the answer has room. One that `had_room` before keeps it.
     async fn read(
         &mut self,
@@ -389,9 +389,9 @@ impl Round<'_> {
         had_room: bool,
     ) -> Result<PartitionRead, LeaderError> {
         let from = position.offset.ok_or(LeaderError::OutOfRange)?;
-        if from > led.offsets.log_end && self.currency != Currency::Confirmed {
-            if self.currency == Currency::Unchecked {
-                self.currency = Currency::Needed;
+        if from > led.offsets.log_end && self.leader_check != LeaderCheck::Confirmed {
+            if self.leader_check == LeaderCheck::Unchecked {
+                self.leader_check = LeaderCheck::Needed;
             }
             return Err(Error::LeaderUnavailable.into());
         }

@@ -18,7 +18,7 @@ use tidegate_model::security::{
 use tidegate_types::GroupId;
 use tokio::time::{sleep, timeout};
 
-use crate::caller::{Context, Rights};
+use crate::broker::caller::{Context, Permissions};
 use crate::gateway::Gateway;
 use crate::gateway::cpu::Work;
 use crate::gateway::topics::violation;
@@ -212,28 +212,32 @@ impl Gateway {
     }
 
     /// `trusted` is the result for a trusted caller.
-    fn rights_of<T>(&self, trusted: T, then: impl FnOnce(&mut Rights, Context<'_>) -> T) -> Result<T, CredentialFault> {
+    fn permissions_of<T>(
+        &self,
+        trusted: T,
+        then: impl FnOnce(&mut Permissions, Context<'_>) -> T,
+    ) -> Result<T, CredentialFault> {
         if self.is_trusted() {
             return Ok(trusted);
         }
         let context = self.broker.caller_context();
-        self.caller.with_rights(context, |rights| then(rights, context))
+        self.caller.with_permissions(context, |permissions| then(permissions, context))
     }
 
     /// # Errors
     /// [`AccessError::Unauthenticated`] if the caller's credential has expired or was revoked.
     pub fn check_credential(&self) -> Result<(), Error> {
-        Ok(self.rights_of((), |_, _| ())?)
+        Ok(self.permissions_of((), |_, _| ())?)
     }
 
     /// Whether no ACL applies to the caller. A scope still does.
     pub fn is_super_user(&self) -> bool {
-        self.rights_of(true, |rights, _| rights.is_super()).unwrap_or(false)
+        self.permissions_of(true, |permissions, _| permissions.is_super()).unwrap_or(false)
     }
 
     /// Whether the caller may do an operation now.
     pub fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        self.rights_of(true, |rights, _| rights.may(operation, resource)).unwrap_or(false)
+        self.permissions_of(true, |permissions, _| permissions.may(operation, resource)).unwrap_or(false)
     }
 
     /// Whether the caller may know the figures of the whole cluster, which include those of all topics, groups and
@@ -254,7 +258,7 @@ impl Gateway {
     /// # Errors
     /// [`AccessError`] unless the caller may do the operation now.
     pub fn authorize(&self, operation: Operation, resource: Resource<'_>) -> Result<(), Error> {
-        if self.rights_of(true, |rights, _| rights.may(operation, resource))? {
+        if self.permissions_of(true, |permissions, _| permissions.may(operation, resource))? {
             return Ok(());
         }
         // A name that is too long for any resource is not repeated in full.
@@ -271,7 +275,7 @@ impl Gateway {
     fn lacks(&self, operation: Operation, resource_type: ResourceType, what: &str, name: Option<String>) -> Error {
         let who = if self.identity().scope.is_some() { "this token of " } else { "" };
         let detail = format!("{who}{} lacks the right '{}' on {what}", self.caller(), operation.as_str());
-        let refusal = AccessError::Forbidden { detail, right: Some((operation, resource_type)), name };
+        let refusal = AccessError::Forbidden { detail, permission: Some((operation, resource_type)), name };
         self.caller.refusal.lock().insert(refusal).clone().into()
     }
 
@@ -315,18 +319,18 @@ impl Gateway {
             compile(&pattern)
                 .map(|_| regex_syntax::parse(&pattern).ok().map(|it| Extractor::new().limit_total(32).extract(&it)))
         };
-        let prefixes = self.compute(Work::Unpacking, read).await?;
+        let prefixes = self.compute(Work::Heavy, read).await?;
         let prefixes = prefixes.map_err(|error| violation("/topic_regex", "invalid-pattern", error.to_string()))?;
-        let covers = |rights: &mut Rights, _: Context<'_>| {
+        let covers = |permissions: &mut Permissions, _: Context<'_>| {
             let Some(literals) = prefixes.as_ref().and_then(|prefixes| prefixes.literals()) else {
-                return rights.reads_all("");
+                return permissions.reads_all("");
             };
             literals.iter().all(|literal| match String::from_utf8_lossy(literal.as_bytes()) {
-                name if literal.is_exact() => rights.may(Operation::Read, Resource::topic(&name)),
-                prefix => rights.reads_all(&prefix),
+                name if literal.is_exact() => permissions.may(Operation::Read, Resource::topic(&name)),
+                prefix => permissions.reads_all(&prefix),
             })
         };
-        match self.rights_of(true, covers)? {
+        match self.permissions_of(true, covers)? {
             true => Ok(()),
             false => {
                 Err(self.lacks(Operation::Read, ResourceType::Topic, "all names that topic_regex can match", None))
@@ -336,7 +340,7 @@ impl Gateway {
 
     /// Checks that the caller may write to some topic, as Kafka does before it assigns a producer id.
     pub(crate) fn authorize_producer(&self) -> Result<(), Error> {
-        match self.rights_of(true, |rights, _| rights.writes_any())? {
+        match self.permissions_of(true, |permissions, _| permissions.writes_any())? {
             true => Ok(()),
             false => Err(self.lacks(Operation::Write, ResourceType::Topic, "any topic", None)),
         }
@@ -347,23 +351,25 @@ impl Gateway {
     /// # Errors
     /// [`AccessError::QuotaExceeded`], [`AccessError::Unauthenticated`].
     pub fn admit(&self, kind: RequestKind, holds: bool) -> Result<InFlight, Error> {
-        Ok(self.rights_of(Ok(InFlight::default()), |rights, context| rights.admit(context.clock, kind, holds))??)
+        Ok(self.permissions_of(Ok(InFlight::default()), |permissions, context| {
+            permissions.admit(context.clock, kind, holds)
+        })??)
     }
 
     /// Counts something that was admitted before as in flight again, until the result is dropped.
-    pub fn hold(&self) -> InFlight {
-        self.rights_of(InFlight::default(), |rights, _| rights.hold()).unwrap_or_default()
+    pub fn count_in_flight(&self) -> InFlight {
+        self.permissions_of(InFlight::default(), |permissions, _| permissions.count_in_flight()).unwrap_or_default()
     }
 
     /// Counts bytes in the caller's quotas. Returns how long a stream has to pause.
     pub fn charge(&self, direction: Direction, bytes: u64) -> Duration {
-        self.rights_of(Duration::ZERO, |rights, context| rights.charge(context.clock, direction, bytes))
+        self.permissions_of(Duration::ZERO, |permissions, context| permissions.charge(context.clock, direction, bytes))
             .unwrap_or_default()
     }
 
     /// The bytes that the caller's quotas allow in `time`, which counts in whole seconds.
     pub fn bytes_within(&self, direction: Direction, time: Duration) -> usize {
-        self.rights_of(usize::MAX, |rights, _| rights.bytes_within(direction, time)).unwrap_or_default()
+        self.permissions_of(usize::MAX, |permissions, _| permissions.bytes_within(direction, time)).unwrap_or_default()
     }
 
     /// The time until the caller's credential expires; `None` if it does not.
@@ -379,8 +385,8 @@ impl Gateway {
 
     /// The current revision of the accounts, and a future that completes soon after it changes, or when the caller's
     /// credential may have expired.
-    pub fn until_rights_change(&self) -> (Revision, impl Future<Output = ()> + Send + use<>) {
-        let mut changes = self.broker.changes().rights.subscribe();
+    pub fn until_permissions_change(&self) -> (Revision, impl Future<Output = ()> + Send + use<>) {
+        let mut changes = self.broker.changes().permissions.subscribe();
         let left = self.time_left();
         let changed = async move {
             tokio::select! {

@@ -219,11 +219,11 @@ impl Gateway {
 
         // The first key of a cluster has no event. That would create the audit topic while the cluster is being
         // founded.
-        let is_founding = is_first && self.broker.topic(AUDIT_TOPIC).is_err();
+        let is_bootstrap = is_first && self.broker.topic(AUDIT_TOPIC).is_err();
         let id = key.id().to_string();
         let fields = serde_json::json!({"operation": "createAdmin", "outcome": "ok", "principal": self.caller(), "created_token_id": id});
         let request = Arc::new(AuditedRequest::new(AuditKind::Change, move |_| fields.clone()));
-        let gateway = if is_founding { self.clone() } else { self.for_request(request) };
+        let gateway = if is_bootstrap { self.clone() } else { self.for_request(request) };
 
         match gateway.propose_audited(AccountChange::CreateAdmin { key, is_first }).await? {
             Ok(_) | Err(CommandRejection::Accounts(_)) => Ok(self.accounts().token_with(&secret.hash()).is_some()),

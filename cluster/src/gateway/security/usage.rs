@@ -18,7 +18,7 @@ pub struct Usage {
     /// The owner.
     pub owner: Principal,
     /// The name of the pool, which ends with its unit.
-    pub pool: &'static str,
+    pub resource: &'static str,
     /// What the owner holds.
     pub used: usize,
     /// What it may hold, while the others keep what they have.
@@ -47,8 +47,8 @@ impl Gateway {
         let mut all = fullest(self.usage_of_groups().await?);
         all.extend(fullest(self.usage_of_replicas()));
         all.extend(fullest(self.usage_of_transactions().await?));
-        let mut add = |owner: &Principal, pool, used, limit| {
-            all.extend((used > 0).then(|| Usage { owner: owner.clone(), pool, used, limit }))
+        let mut add = |owner: &Principal, resource, used, limit| {
+            all.extend((used > 0).then(|| Usage { owner: owner.clone(), resource, used, limit }))
         };
 
         let image = self.metadata().image;
@@ -62,9 +62,9 @@ impl Gateway {
         for (owner, bytes) in image.accounts.token_bytes() {
             add(owner, "token_bytes", bytes, image.accounts.token_bytes_max(owner));
         }
-        for (owner, shares) in self.broker.limits().owners() {
+        for (owner, user_limits) in self.broker.limits().owners() {
             for &kind in LimitKind::ALL {
-                add(&owner, kind.as_str(), shares.of(kind).used(), shares.of(kind).size());
+                add(&owner, kind.as_str(), user_limits.of(kind).used(), user_limits.of(kind).size());
             }
         }
 
@@ -83,7 +83,7 @@ impl Gateway {
             for (owner, used) in memory.owners() {
                 all.push(Usage {
                     owner: owner.cloned().unwrap_or(Principal::ANONYMOUS),
-                    pool: "group_bytes",
+                    resource: "group_bytes",
                     used,
                     limit: memory.limit(used, is_shared),
                 });
@@ -97,7 +97,7 @@ impl Gateway {
         let mut all = Vec::new();
         for reply in self.ask_all_coordinators(Call::Usage).await? {
             let Reply::Usage(owners) = reply else { continue };
-            let usage = |OwnerUsage { owner, used, limit }| Usage { owner, pool: "transaction_bytes", used, limit };
+            let usage = |OwnerUsage { owner, used, limit }| Usage { owner, resource: "transaction_bytes", used, limit };
             all.extend(owners.into_iter().map(usage));
         }
         Ok(all)
@@ -112,7 +112,7 @@ impl Gateway {
             for (owner, used) in &counts.by_owner {
                 all.push(Usage {
                     owner: owner.clone(),
-                    pool: "replicas",
+                    resource: "replicas",
                     used: *used,
                     limit: counts.limit(owner, most),
                 });

@@ -18,7 +18,7 @@ use crate::faults::Availability;
 use crate::forward::LeaderWait;
 use crate::gateway::Gateway;
 use crate::gateway::groups::lag::{GroupPositions, NextOffsets, STATS_TIMEOUT};
-use crate::rates::{GroupPace, GroupReading, GroupView, Rates, Readers, TopicReaders};
+use crate::node::rates::{GroupPace, GroupReading, GroupView, Rates, Readers, TopicReaders};
 
 /// The numbers of a topic. Partitions that are not open count as empty.
 #[derive(Debug, Clone)]

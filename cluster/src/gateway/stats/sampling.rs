@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 use crate::forward::LeaderWait;
 use crate::gateway::Gateway;
 use crate::gateway::groups::lag::STATS_TIMEOUT;
-use crate::rates::{Counters, GroupReading, NodeTraffic, Readers, Reading, SAMPLE_INTERVAL};
+use crate::node::rates::{Counters, GroupReading, NodeTraffic, Readers, Reading, SAMPLE_INTERVAL};
 
 /// The time that the other nodes get to read their counters. It covers the difference between their clocks.
 const READING_TIME: Duration = Duration::from_secs(1);
@@ -24,7 +24,7 @@ const COMPARISON_PAUSE: Duration = Duration::from_millis(50);
 
 /// What the last sample has learned of one coordinator.
 #[derive(Debug, Default)]
-struct Known {
+struct CoordinatorSample {
     /// The epoch and the high watermark of its log.
     log: Option<(LeaderEpoch, Offset)>,
     /// Whether `offsets` has all changes of that log. A coordinator applies a change a little later, so the log must
@@ -98,7 +98,10 @@ impl Gateway {
         }
     }
 
-    async fn ask_coordinators(&self, mut before: HashMap<PartitionRef, Known>) -> HashMap<PartitionRef, Known> {
+    async fn ask_coordinators(
+        &self,
+        mut before: HashMap<PartitionRef, CoordinatorSample>,
+    ) -> HashMap<PartitionRef, CoordinatorSample> {
         let coordinators = self.coordinators();
         let logs =
             self.broker.logs().describe(coordinators.iter().map(PartitionRef::name).collect(), LeaderWait::Brief).await;
@@ -114,14 +117,14 @@ impl Gateway {
                     return (coordinator, known);
                 }
                 let offsets = self.ask_offsets(&coordinator, deadline).await;
-                (coordinator, Known { log, is_current: has_rested && offsets.is_some(), offsets })
+                (coordinator, CoordinatorSample { log, is_current: has_rested && offsets.is_some(), offsets })
             }
         });
         join_all(calls.collect::<Vec<_>>()).await.into_iter().collect()
     }
 
     /// A reading without the traffic of the nodes.
-    async fn read_groups(&self, known: &HashMap<PartitionRef, Known>) -> Reading {
+    async fn read_groups(&self, known: &HashMap<PartitionRef, CoordinatorSample>) -> Reading {
         let offsets = || known.values().filter_map(|known| known.offsets.as_ref());
         let names: BTreeSet<_> = offsets().flat_map(OffsetsByTopic::topics).collect();
         let topics: Vec<_> = names.into_iter().filter_map(|name| self.topic(name.as_str()).ok()).collect();

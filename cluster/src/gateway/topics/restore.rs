@@ -26,7 +26,7 @@ const EPOCHS_MAX: usize = 64;
 const HOLES_MAX: usize = 40_000;
 
 /// The entries that each partition may have in a list, so that the history of a topic stays small.
-fn share(topic: &Topic, most: usize) -> usize {
+fn per_partition(topic: &Topic, most: usize) -> usize {
     (PARTITIONS_PER_TOPIC_MAX as usize / topic.partitions.len().max(1)).clamp(1, most)
 }
 
@@ -46,10 +46,10 @@ impl Gateway {
         check_restored(&topic)?;
         let states = self.whole_logs(&topic).await?;
 
-        let epochs_max = share(&topic, EPOCHS_MAX);
+        let epochs_max = per_partition(&topic, EPOCHS_MAX);
         let own = states.iter().map(|log| SourcePartition::new(&log.epochs, log.high_watermark, epochs_max));
         let mut logs = vec![SourceLog { id: topic.id, partitions: own.collect() }];
-        for mut source in topic.history.sources.iter().take(share(&topic, LOGS_MAX) - 1).cloned() {
+        for mut source in topic.history.sources.iter().take(per_partition(&topic, LOGS_MAX) - 1).cloned() {
             // The topic may have lost restored records since.
             for ((saved, log), epoch) in source.partitions.iter_mut().zip(&states).zip(&topic.history.restored_in) {
                 saved.end = log.resume_at(saved.end, Some(*epoch));
@@ -109,7 +109,7 @@ impl Gateway {
         }
         for (partition, removed) in &mut saved.removed {
             let end = states[partition.get() as usize].high_watermark;
-            removed.tombstone_floor = removed.tombstone_floor.min(end);
+            removed.tombstone_horizon = removed.tombstone_horizon.min(end);
             removed.holes.retain(|hole| hole.end <= end);
         }
         self.alter_history(&topic, HistoryChange::FinishRestore(saved)).await

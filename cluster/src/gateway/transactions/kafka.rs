@@ -6,12 +6,12 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use tidegate_machines::groups::{GroupCall, GroupReply, OFFSETS_TOPIC, compile};
 use tidegate_machines::transactions::{
-    Call, ClientConnection, KafkaCall, NameDescription, NamedProducer, Reply, Sealed, TRANSACTIONS_TOPIC,
+    Call, ClientConnection, GuardsRevoked, KafkaCall, NameDescription, NamedProducer, Reply, TRANSACTIONS_TOPIC,
 };
 use tidegate_model::error::{Error, TransactionError};
 use tidegate_model::log_state::PartitionRef;
-use tidegate_model::passes::{KafkaProducer, TransactionPass};
 use tidegate_model::security::{Operation, Resource};
+use tidegate_model::verification::{KafkaProducer, VerificationGuard};
 use tidegate_storage::ProducerDescription;
 use tidegate_types::{GroupId, Offset, Outcome, PartitionIndex, ProducerEpoch, TopicPartition, TransactionalId};
 use tokio::time::timeout;
@@ -101,7 +101,7 @@ impl Gateway {
         connection: ClientConnection,
     ) -> Result<ProducerEpoch, Error> {
         self.authorize_name(&client.name)?;
-        let end = KafkaCall::End { producer: client.producer, outcome, keeps_epoch: client.keeps_epoch, sealed: None };
+        let end = KafkaCall::End { producer: client.producer, outcome, keeps_epoch: client.keeps_epoch, revoked: None };
         self.ask_here(&client.name, end, Some(connection)).await
     }
 
@@ -109,32 +109,32 @@ impl Gateway {
     ///
     /// # Errors
     /// A missing right on the name, or the coordinator's refusal.
-    pub async fn transaction_passes(
+    pub async fn verification_guards(
         &self,
         client: &KafkaProducer,
         partitions: &[TopicPartition],
-    ) -> Result<Vec<Result<TransactionPass, Error>>, Error> {
+    ) -> Result<Vec<Result<VerificationGuard, Error>>, Error> {
         self.authorize_name(&client.name)?;
         let mut unconfirmed = Vec::new();
-        let take = |at: &TopicPartition| -> Result<TransactionPass, Error> {
+        let take = |at: &TopicPartition| -> Result<VerificationGuard, Error> {
             self.check_writable(at)?;
             let topic = self.broker.topic(at.topic.as_str())?;
-            let pass = self.broker.partitions().leading(&topic, at.partition)?.pass(client);
-            unconfirmed.extend((!pass.is_valid()).then(|| PartitionRef::new(&topic, at.partition)));
-            Ok(pass)
+            let guard = self.broker.partitions().leading(&topic, at.partition)?.guard(client);
+            unconfirmed.extend((!guard.is_valid()).then(|| PartitionRef::new(&topic, at.partition)));
+            Ok(guard)
         };
-        let passes = Vec::from_iter(partitions.iter().map(take));
+        let guards = Vec::from_iter(partitions.iter().map(take));
 
         if !unconfirmed.is_empty() {
-            self.ask_for_passes(client, unconfirmed, None).await?;
-            passes.iter().flatten().for_each(TransactionPass::confirm);
+            self.verify_with_coordinator(client, unconfirmed, None).await?;
+            guards.iter().flatten().for_each(VerificationGuard::confirm);
         }
-        Ok(passes)
+        Ok(guards)
     }
 
     /// Makes sure that the open transaction has these partitions. A client that keeps its epoch must have added them:
     /// otherwise its late batch would begin a transaction.
-    pub(in crate::gateway) async fn ask_for_passes(
+    pub(in crate::gateway) async fn verify_with_coordinator(
         &self,
         client: &KafkaProducer,
         partitions: Vec<PartitionRef>,
@@ -165,12 +165,12 @@ impl Gateway {
                 match (self.broker.transactions().call_local(&at, asked).await?, &mut call) {
                     (Reply::Producer(next), _) => return Ok(next),
                     (Reply::Busy, _) => {}
-                    (Reply::Seal { round, partitions }, KafkaCall::End { producer, sealed, .. }) => {
-                        let first_offsets = self.seal_all(partitions, *producer).await.map_err(|error| {
+                    (Reply::RevokeGuards { round, partitions }, KafkaCall::End { producer, revoked, .. }) => {
+                        let first_offsets = self.revoke_all_guards(partitions, *producer).await.map_err(|error| {
                             tracing::debug!(%name, %error, "a partition of a transaction was not sealed");
                             TransactionError::Conflict
                         })?;
-                        *sealed = Some(Sealed { round, first_offsets });
+                        *revoked = Some(GuardsRevoked { round, first_offsets });
                     }
                     _ => return Err(unexpected()),
                 }
@@ -184,7 +184,7 @@ impl Gateway {
     }
 
     /// Returns the first offset of the transaction in each partition that has a batch of it.
-    async fn seal_all(
+    async fn revoke_all_guards(
         &self,
         mut left: Vec<PartitionRef>,
         producer: ProducerEpoch,
@@ -196,7 +196,7 @@ impl Gateway {
                 self.broker.quorum().barrier().await?;
             }
 
-            let found = try_join_all(Vec::from_iter(left.iter().map(|of| self.seal(of, producer)))).await?;
+            let found = try_join_all(Vec::from_iter(left.iter().map(|of| self.revoke_guards(of, producer)))).await?;
             for (of, found) in std::mem::take(&mut left).into_iter().zip(found) {
                 match found {
                     Some(first_offset) => first_offsets.push((of, first_offset)),
@@ -207,15 +207,19 @@ impl Gateway {
         Ok(first_offsets)
     }
 
-    async fn seal(&self, of: &PartitionRef, producer: ProducerEpoch) -> Result<Option<Offset>, Error> {
+    async fn revoke_guards(&self, of: &PartitionRef, producer: ProducerEpoch) -> Result<Option<Offset>, Error> {
         if of.topic.as_str() == OFFSETS_TOPIC {
-            let reply = self.broker.groups().call(of, GroupCall::Seal { producer }).await?;
-            return if let GroupReply::Sealed(first_offset) = reply { Ok(first_offset) } else { Err(unexpected()) };
+            let reply = self.broker.groups().call(of, GroupCall::RevokeGuards { producer }).await?;
+            return if let GroupReply::GuardsRevoked(first_offset) = reply {
+                Ok(first_offset)
+            } else {
+                Err(unexpected())
+            };
         }
 
-        match self.broker.leaders().call(of, PartitionCall::Seal { of: of.clone(), producer }, true).await {
+        match self.broker.leaders().call(of, PartitionCall::RevokeGuards { of: of.clone(), producer }, true).await {
             Err(Error::TopicNotFound(_)) => Ok(None),
-            sealed => sealed,
+            revoked => revoked,
         }
     }
 
@@ -253,7 +257,7 @@ impl Gateway {
             all.retain(|described| regex.is_match(described.name.as_str()));
             Ok(all)
         };
-        self.compute(Work::Unpacking, select).await?
+        self.compute(Work::Heavy, select).await?
     }
 
     async fn names_at(&self, at: &PartitionRef, only: Option<TransactionalId>) -> Result<Vec<NameDescription>, Error> {

@@ -11,8 +11,8 @@ use tidegate_model::error::Error;
 use tidegate_types::topic_config::Durability;
 use tidegate_types::{Offset, PartitionIndex, Timestamp};
 
-use crate::append::{AppendReceipt, DuplicateStatus};
 use crate::gateway::produce::response::{PartitionResult, ProduceResponse, RecordPlacement};
+use crate::stored::append::{AppendReceipt, DuplicateStatus};
 
 type Run = (PartitionIndex, Offset, i64, u16);
 

@@ -5,7 +5,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
 use tidegate_machines::groups::OFFSETS_TOPIC;
-use tidegate_machines::transactions::{PARTITIONS_MAX, PlannedBatch, PlannedOffsets, Write, Written};
+use tidegate_machines::transactions::{PARTITIONS_MAX, PlannedBatch, PlannedOffsets, Write, WrittenStep};
 use tidegate_model::error::Error;
 use tidegate_model::log_state::PartitionRef;
 use tidegate_model::metadata::image::Topic;
@@ -14,7 +14,6 @@ use tidegate_types::topic_config::Durability;
 use tidegate_types::{BatchBuilder, GroupId, PartitionIndex, SideEffects, TransactionId};
 use tokio::time::{Instant, timeout_at};
 
-use crate::append::{Acks, AppendReceipt, DuplicateStatus, Payload};
 use crate::forward::Slot;
 use crate::gateway::Gateway;
 use crate::gateway::groups::transactional::{GroupProgress, PreparedOffsets};
@@ -25,6 +24,7 @@ use crate::gateway::queues::work::PreparedReceipts;
 use crate::gateway::topics::violation;
 use crate::idempotence::ContentHash;
 use crate::limits::Permit;
+use crate::stored::append::{Acks, AppendReceipt, DuplicateStatus, Payload};
 
 /// A step whose parts are being read. [`Gateway::execute`] or [`Gateway::write_step`] writes it.
 #[derive(Debug)]
@@ -184,8 +184,8 @@ impl Gateway {
         let content = step.content();
         let TransactionStep { parts, group, queue, memory, .. } = step;
         // The body of a request may arrive long after its head.
-        if self.broker.standing().is_lost() {
-            return Err(Error::Unconfirmed.into());
+        if self.broker.node_lease().is_expired() {
+            return Err(Error::NodeLeaseExpired.into());
         }
         let receipts = queue.map(|(name, receipts)| self.prepare_receipts(&name, &receipts)).transpose();
         let receipts = receipts.map_err(|error| StepPart::Queue.failed(error))?;
@@ -226,7 +226,7 @@ impl Gateway {
         number: u32,
         sequences: Vec<i32>,
         wait: Duration,
-    ) -> Result<(Vec<ProduceResponse>, Written), WriteFailure> {
+    ) -> Result<(Vec<ProduceResponse>, WrittenStep), WriteFailure> {
         let deadline = Instant::now() + wait;
         let PreparedStep { mut parts, offsets, receipts, memory: _memory, .. } = step;
 
@@ -244,14 +244,14 @@ impl Gateway {
 
                 let mut batch = BatchBuilder::with_capacity(set.bytes());
                 batch.push(&set);
-                let batch = batch.finish_transactional(id.producer.stamp(sequences.next().unwrap_or(i32::MAX)));
+                let batch = batch.finish_transactional(id.producer.with_sequence(sequences.next().unwrap_or(i32::MAX)));
                 reserved.push(move || (place, partition, slot.send(Payload::Batches(vec![batch]), bytes, Acks::All)));
             }
         }
         let appends = Vec::from_iter(reserved.into_iter().map(|send| send()));
 
         let mut errors = Vec::new();
-        let mut written = Written { offsets: Vec::new(), durability: Durability::Fsync, results: String::new() };
+        let mut written = WrittenStep { offsets: Vec::new(), durability: Durability::Fsync, results: String::new() };
         if let Some(receipts) = receipts {
             let result = timeout_at(deadline, self.write_receipts(receipts, id.producer, number)).await;
             errors.extend(result.unwrap_or(Err(Error::WriteTimeout)).err().map(|error| StepPart::Queue.failed(error)));

@@ -22,11 +22,11 @@ use tokio::time::Instant;
 
 use super::pending_acks::PendingAcks;
 use super::replication::high_watermark::{HighWatermark, PartitionOffsets};
-use super::replication::in_sync::{Proposal, Review};
+use super::replication::in_sync::{InSyncContext, Proposal};
 use super::role::{Assignment, ReplicaProgress, RoleChange};
 use super::write_batch::WriteBatch;
-use crate::append::{Acks, Append, AppendReceipt, AppendReply, DuplicateStatus, Payload};
 use crate::idempotence::{Decision, FirstSequences, ReorderBuffer, decide};
+use crate::stored::append::{Acks, Append, AppendReceipt, AppendReply, DuplicateStatus, Payload};
 
 /// What the decisions depend on besides the log.
 #[derive(Debug, Clone, Copy)]
@@ -49,7 +49,7 @@ pub(super) struct LeaderContext<'a> {
 #[derive(Debug)]
 pub(super) struct Leader {
     queue: VecDeque<Append>,
-    held: ReorderBuffer,
+    reorder_buffer: ReorderBuffer,
     first_sequences: FirstSequences,
     pending: PendingAcks,
     high_watermark: HighWatermark,
@@ -64,7 +64,7 @@ impl Leader {
         Self {
             must_resign: false,
             queue: VecDeque::new(),
-            held: ReorderBuffer::default(),
+            reorder_buffer: ReorderBuffer::default(),
             first_sequences: FirstSequences::default(),
             pending: PendingAcks::default(),
             high_watermark: HighWatermark::synced(durability, assignment, log.log_start(), log.log_end()),
@@ -83,7 +83,7 @@ impl Leader {
 
     /// When the next held append has to be decided.
     pub(super) fn next_due(&self) -> Option<Instant> {
-        self.held.next_due()
+        self.reorder_buffer.next_due()
     }
 
     pub(super) fn offsets(&self) -> PartitionOffsets {
@@ -164,14 +164,14 @@ impl Leader {
 
     /// Decides whether followers leave or join the in-sync replicas. Also returns when to ask again, unless something
     /// happens before.
-    pub(super) fn review_in_sync(&mut self, review: Review<'_>) -> (Option<Proposal>, Option<Instant>) {
+    pub(super) fn review_in_sync(&mut self, review: InSyncContext<'_>) -> (Option<Proposal>, Option<Instant>) {
         self.high_watermark.review(review, !self.queue.is_empty())
     }
 
     /// Decides the appends of the queue until one write is full. Appends that need no write are answered. The rest of
     /// the queue, if any, needs another write.
     pub(super) fn next_write(&mut self, log: &PartitionLog, context: LeaderContext<'_>) -> WriteBatch {
-        self.queue.extend(self.held.take_due(context.instant));
+        self.queue.extend(self.reorder_buffer.take_due(context.instant));
         let role = self.offsets().role;
         if let Some(error) = role.refusal() {
             self.refuse_queue(&error);
@@ -212,8 +212,8 @@ impl Leader {
             return append.reply.send(Err(Error::OffsetMismatch { expected, end: write.end() }));
         }
         let mut decision = decide(&append, state, context.bound_epochs);
-        if let Some((stamp, _)) = append.stamps.first().filter(|_| append.is_in_order) {
-            decision = decision.in_order(*stamp, &mut self.first_sequences, context.instant);
+        if let Some((producer, _)) = append.sequences.first().filter(|_| append.is_in_order) {
+            decision = decision.in_order(*producer, &mut self.first_sequences, context.instant);
         }
         let shortage =
             self.high_watermark.shortage().filter(|_| append.reply.acks == Acks::All && append.payload.is_some());
@@ -233,7 +233,7 @@ impl Leader {
             Decision::Resume { first, written } => {
                 return self.write(append, Some((first, written)), write, state, context);
             }
-            Decision::Hold(gap) => return self.held.hold(append, gap, context.instant),
+            Decision::Buffer(gap) => return self.reorder_buffer.insert(append, gap, context.instant),
             Decision::Refuse(error) => return append.reply.send(Err(error)),
             Decision::Duplicate(first, last) => (first, last, DuplicateStatus::Replayed),
             Decision::Forgotten { below } => {
@@ -244,7 +244,7 @@ impl Leader {
             return append.reply.send(Err(error));
         }
 
-        metrics::counter!("tidegate_produce_replays_total").increment(1);
+        metrics::counter!("tidegate_produce_duplicates_total").increment(1);
         let receipt = AppendReceipt {
             base_offset: first,
             last_offset: last.min(write.end().saturating_sub(1)),
@@ -304,7 +304,7 @@ impl Leader {
     ) {
         let key_window_ms = self.key_window_ms(&append);
         let transaction_time = append.transactional_batch().map(RecordBatch::max_timestamp);
-        let Append { stamps, payload: Some(mut payload), bytes, reply, .. } = append else {
+        let Append { sequences, payload: Some(mut payload), bytes, reply, .. } = append else {
             return append.reply.send_not_found();
         };
         let (first, written) = resumed.unwrap_or((write.end(), 0));
@@ -313,7 +313,7 @@ impl Leader {
         }
         let mut offset = write.end();
         // If other records follow the written batches, the offsets of the request are not consecutive.
-        let before: u64 = stamps[..written].iter().map(|(_, records)| u64::from(*records)).sum();
+        let before: u64 = sequences[..written].iter().map(|(_, records)| u64::from(*records)).sum();
         let origin = if first.checked_add(before) == Some(offset) {
             DuplicateStatus::Written
         } else {
@@ -325,10 +325,10 @@ impl Leader {
         if transaction_time.is_none() {
             state.write_plain(write.end());
         }
-        for (stamp, records) in &stamps[written..] {
+        for (producer, records) in &sequences[written..] {
             match transaction_time {
-                Some(time) => state.write_transactional(*stamp, *records, offset, time),
-                None => state.write(*stamp, *records, offset),
+                Some(time) => state.write_transactional(*producer, *records, offset, time),
+                None => state.write(*producer, *records, offset),
             }
             offset = offset.checked_add(u64::from(*records)).unwrap_or(Offset::MAX);
         }
@@ -341,15 +341,15 @@ impl Leader {
             key_window_ms,
         };
         self.acknowledge(reply, receipt, write);
-        if let Some((stamp, records)) = stamps.last() {
+        if let Some((producer, records)) = sequences.last() {
             // An append that was held for this one follows at once.
-            let next = self.held.take_next(stamp.advanced_by(*records));
+            let next = self.reorder_buffer.take_next(producer.advanced_by(*records));
             next.into_iter().rev().for_each(|append| self.queue.push_front(append));
         }
     }
 
     fn key_window_ms(&self, append: &Append) -> Option<i64> {
-        append.stamps.last().filter(|(stamp, _)| stamp.is_idempotency_key()).map(|_| self.keys.held_ms())
+        append.sequences.last().filter(|(producer, _)| producer.is_idempotency_key()).map(|_| self.keys.remembered_ms())
     }
 
     /// Answers an append as soon as its records are as safe as its `acks` ask for: now, after the write, or below the
@@ -377,7 +377,7 @@ impl Leader {
 
     /// Acknowledges the appends below the high watermark.
     pub(super) fn release(&mut self) {
-        self.pending.release(self.high_watermark.get(), || self.keys.held_ms());
+        self.pending.release(self.high_watermark.get(), || self.keys.remembered_ms());
     }
 
     /// Answers the appends that a failed write concerns.
@@ -407,14 +407,14 @@ impl Leader {
     }
 
     /// Refuses the appends that wait for earlier ones: the partition is being closed.
-    pub(super) fn refuse_held(&mut self) {
-        self.held.refuse_all();
+    pub(super) fn refuse_buffered(&mut self) {
+        self.reorder_buffer.refuse_all();
     }
 
     /// Turns away the appends that are not written.
     pub(super) fn refuse_queue(&mut self, error: &Error) {
         self.queue.drain(..).for_each(|append| append.turn_away(error));
-        self.refuse_held();
+        self.refuse_buffered();
     }
 
     /// Answers all appends: the log is gone, or is being closed.

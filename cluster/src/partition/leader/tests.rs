@@ -12,14 +12,14 @@ use tidegate_types::producer_id::{FIRST_ASSIGNED_EPOCH, IDEMPOTENCY_KEY_IDS, NAM
 use tidegate_types::topic_config::TimestampType;
 use tidegate_types::{
     BatchBuilder, BatchHeader, Codec, Encoding, ErrorCode, Limits, Moment, NodeId, Outcome, PartitionIndex,
-    ProducerEpoch, ProducerStamp, RecordSet, RecordSetBuilder, TopicId, TopicName, TopicPartition, limits,
+    ProducerEpoch, ProducerSequence, RecordSet, RecordSetBuilder, TopicId, TopicName, TopicPartition, limits,
 };
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
 use super::*;
-use crate::append::AppendResult;
 use crate::partition::Counts;
+use crate::stored::append::AppendResult;
 
 const NOW: Timestamp = Timestamp::from_millis(1_700_000_000_000);
 
@@ -115,8 +115,8 @@ impl Pending {
     }
 }
 
-fn numbered(producer: i64, sequence: i32) -> ProducerStamp {
-    ProducerStamp { id: NAMED_IDS | producer, epoch: 0, sequence }
+fn numbered(producer: i64, sequence: i32) -> ProducerSequence {
+    ProducerSequence { id: NAMED_IDS | producer, epoch: 0, sequence }
 }
 
 fn records(count: usize, value_bytes: usize) -> RecordSet {
@@ -196,7 +196,7 @@ fn small_appends_share_a_batch() {
 /// An append that arrives early is written right behind the one that it has waited for. A retry in the same write is
 /// written once.
 #[test]
-fn held_appends_follow_the_missing_one() {
+fn buffered_appends_follow_the_missing_one() {
     let mut fixture = Fixture::new(TopicConfig::default());
     let mut early = [fixture.numbered(1, 3), fixture.numbered(1, 1)];
     let mut other = fixture.numbered(2, 0);
@@ -211,7 +211,7 @@ fn held_appends_follow_the_missing_one() {
 /// Four appends of a producer are held; of more, the one with the highest sequence is refused. After a second the gap
 /// is an error, unless the partition does not know the producer: then the lowest sequence is its first one.
 #[test]
-fn no_append_is_held_for_ever() {
+fn no_append_is_buffered_forever() {
     let gap = Some(Err(ErrorCode::SequenceGap));
     let mut fixture = Fixture::new(TopicConfig::default());
     fixture.numbered(1, 0);
@@ -239,34 +239,37 @@ fn no_append_is_held_for_ever() {
 
 /// A retry replaces the copy that is held, and takes no other append's place.
 #[test]
-fn a_retry_replaces_the_held_copy() {
+fn a_retry_replaces_the_buffered_copy() {
     let mut fixture = Fixture::new(TopicConfig::default());
-    let mut held = [5, 6, 7, 8].map(|sequence| fixture.numbered(1, sequence));
+    let mut buffered = [5, 6, 7, 8].map(|sequence| fixture.numbered(1, sequence));
     let mut retry = fixture.numbered(1, 6);
     fixture.write();
-    assert_eq!(held.each_mut().map(Pending::answer), [None, Some(Err(ErrorCode::WriteTimeout)), None, None]);
+    assert_eq!(buffered.each_mut().map(Pending::answer), [None, Some(Err(ErrorCode::WriteTimeout)), None, None]);
     let mut more = [4, 9].map(|sequence| fixture.numbered(1, sequence));
     fixture.write();
     let gap = Some(Err(ErrorCode::SequenceGap));
-    assert_eq!((held[3].answer(), more[1].answer()), (gap, gap));
+    assert_eq!((buffered[3].answer(), more[1].answer()), (gap, gap));
     fixture.wait();
-    assert_eq!([more[0].answer(), held[0].answer(), retry.answer(), held[2].answer()], [at(0), at(1), at(2), at(3)]);
+    assert_eq!(
+        [more[0].answer(), buffered[0].answer(), retry.answer(), buffered[2].answer()],
+        [at(0), at(1), at(2), at(3)]
+    );
 }
 
 /// A lookup writes nothing and never waits for missing records. But if a copy of its request is held, it waits for that
 /// copy.
 #[test]
-fn lookups_wait_for_held_copies() {
+fn lookups_wait_for_buffered_copies() {
     let mut fixture = Fixture::new(TopicConfig::default());
-    let mut held = fixture.numbered(1, 1);
+    let mut buffered = fixture.numbered(1, 1);
     let mut found = fixture.look_up(1, 1);
     let mut unknown = [fixture.look_up(1, 0), fixture.look_up(1, 2)];
     fixture.write();
     assert!(unknown.iter_mut().all(|result| matches!(result.try_recv(), Ok(Ok(None)))));
-    assert!(found.try_recv().is_err() && held.answer().is_none());
+    assert!(found.try_recv().is_err() && buffered.answer().is_none());
     fixture.numbered(1, 0);
     fixture.write();
-    assert_eq!((held.answer(), found.try_recv().unwrap().unwrap().unwrap().base_offset.get()), (at(1), 1));
+    assert_eq!((buffered.answer(), found.try_recv().unwrap().unwrap().unwrap().base_offset.get()), (at(1), 1));
     assert_eq!(fixture.log.log_end().get(), 2);
 }
 
@@ -276,7 +279,7 @@ fn ids_end_with_their_binding() {
     let mut fixture = Fixture::new(TopicConfig::default());
     fixture.bound_epochs.insert(5, FIRST_ASSIGNED_EPOCH);
     let mut pending = [5, 6].map(|id| {
-        let producer = Some(ProducerStamp { id, epoch: 0, sequence: 0 });
+        let producer = Some(ProducerSequence { id, epoch: 0, sequence: 0 });
         fixture.append(Payload::Records { set: records(1, 10), producer })
     });
     fixture.write();
@@ -290,7 +293,7 @@ fn a_retry_completes_a_torn_request() {
     let batch = |id: i64| {
         let mut builder = BatchBuilder::with_capacity(0);
         builder.push(&records(2, 10));
-        builder.finish_for(ProducerStamp { id: IDEMPOTENCY_KEY_IDS | id, epoch: 0, sequence: 7 })
+        builder.finish_for(ProducerSequence { id: IDEMPOTENCY_KEY_IDS | id, epoch: 0, sequence: 7 })
     };
     let request = |ids: &[i64]| Payload::Batches(ids.iter().map(|id| batch(*id)).collect());
     let mut fixture = Fixture::new(TopicConfig::default());
@@ -338,7 +341,7 @@ impl Step {
             Self::Batch(epoch, sequence) => {
                 let mut builder = BatchBuilder::with_capacity(0);
                 builder.push(&set);
-                Payload::Batches(vec![builder.finish_transactional(producer(epoch).stamp(sequence))])
+                Payload::Batches(vec![builder.finish_transactional(producer(epoch).with_sequence(sequence))])
             }
             Self::Commit(epoch) => marker(epoch, Outcome::Commit, None),
             Self::Abort(epoch) => marker(epoch, Outcome::Abort, None),

@@ -3,12 +3,12 @@
 
 use tidegate_model::error::{Error, TransactionError};
 use tidegate_model::marker::Marker;
-use tidegate_model::passes::TransactionPass;
+use tidegate_model::verification::VerificationGuard;
 use tidegate_storage::DuplicateCheck;
 use tidegate_storage::producer_state::PlannedState;
-use tidegate_types::{LeaderEpoch, Offset, ProducerStamp, RecordBatch};
+use tidegate_types::{LeaderEpoch, Offset, ProducerSequence, RecordBatch};
 
-use crate::append::{Append, Payload};
+use crate::stored::append::{Append, Payload};
 
 /// Checks an append that is no duplicate.
 pub(super) fn check(
@@ -19,7 +19,7 @@ pub(super) fn check(
     epoch: Option<LeaderEpoch>,
 ) -> Result<(), Error> {
     // The client repeats its batch, and then gets the coordinator's answer.
-    if append.pass.as_ref().is_some_and(|pass| !pass.is_valid() || Some(pass.leader_epoch()) != epoch) {
+    if append.guard.as_ref().is_some_and(|guard| !guard.is_valid() || Some(guard.leader_epoch()) != epoch) {
         return Err(Error::Transaction(TransactionError::Conflict));
     }
     // Copies may leave out offsets, and a follower takes no gap behind an open transaction.
@@ -27,12 +27,12 @@ pub(super) fn check(
         return Err(Error::Transaction(TransactionError::Conflict));
     }
 
-    let stamp = append.transactional_batch().and_then(RecordBatch::producer);
-    if let Some(stamp) = stamp {
-        check_batch(stamp, append.pass.as_ref(), state)?;
+    let producer = append.transactional_batch().and_then(RecordBatch::producer);
+    if let Some(producer) = producer {
+        check_batch(producer, append.guard.as_ref(), state)?;
     }
     if let Some(expected) = append.expected_offset {
-        check_condition(expected, stamp.map(|stamp| stamp.id), state, deleted_end, log_end)
+        check_condition(expected, producer.map(|producer| producer.id), state, deleted_end, log_end)
             .map_err(Error::Transaction)?;
     }
     Ok(())
@@ -41,29 +41,34 @@ pub(super) fn check(
 /// Checks an append whose sequences are written at `offset`. If that was in an earlier transaction, the client uses
 /// them again after a lost answer. With an acknowledgement, it would commit without these records.
 pub(super) fn check_duplicate(append: &Append, offset: Offset, state: &PlannedState<'_>) -> Result<(), Error> {
-    let Some((pass, &(stamp, _))) = append.pass.as_ref().zip(append.stamps.first()) else { return Ok(()) };
-    if state.open(stamp.id).is_some_and(|open| open.first_offset <= offset) {
+    let Some((guard, &(producer, _))) = append.guard.as_ref().zip(append.sequences.first()) else { return Ok(()) };
+    if state.open(producer.id).is_some_and(|open| open.first_offset <= offset) {
         return Ok(());
     }
 
     // No duplicate has so many records, so the check names the next sequence.
-    Err(match state.check(stamp, u32::MAX) {
-        DuplicateCheck::Gap { expected } if pass.is_valid() => {
-            Error::SequenceGap { expected, received: stamp.sequence }
+    Err(match state.check(producer, u32::MAX) {
+        DuplicateCheck::Gap { expected } if guard.is_valid() => {
+            Error::SequenceGap { expected, received: producer.sequence }
         }
         _ => Error::Transaction(TransactionError::Conflict),
     })
 }
 
-fn check_batch(stamp: ProducerStamp, pass: Option<&TransactionPass>, state: &PlannedState<'_>) -> Result<(), Error> {
+fn check_batch(
+    producer: ProducerSequence,
+    guard: Option<&VerificationGuard>,
+    state: &PlannedState<'_>,
+) -> Result<(), Error> {
     // The partition may have forgotten a producer that keeps its epoch.
-    let goes_on = |pass: &TransactionPass| pass.holder().keeps_epoch || state.check(stamp, 1) == DuplicateCheck::New;
-    match state.open(stamp.id) {
+    let goes_on =
+        |guard: &VerificationGuard| guard.holder().keeps_epoch || state.check(producer, 1) == DuplicateCheck::New;
+    match state.open(producer.id) {
         // A log has one transaction for each producer id, so one marker would end both.
-        Some(open) if open.producer.epoch != stamp.epoch => Err(Error::Transaction(TransactionError::Conflict)),
-        None if pass.is_some_and(goes_on) => Ok(()),
+        Some(open) if open.producer.epoch != producer.epoch => Err(Error::Transaction(TransactionError::Conflict)),
+        None if guard.is_some_and(goes_on) => Ok(()),
         // The earlier batches are lost or aborted, so a commit would have only a part.
-        None if stamp.sequence > 0 => Err(Error::SequenceGap { expected: 0, received: stamp.sequence }),
+        None if producer.sequence > 0 => Err(Error::SequenceGap { expected: 0, received: producer.sequence }),
         _ => Ok(()),
     }
 }

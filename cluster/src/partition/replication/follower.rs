@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tidegate_model::error::Error;
-use tidegate_model::metadata::evidence::LogTip;
+use tidegate_model::metadata::election::LogEnd;
 use tidegate_model::tasks::spawn;
 use tidegate_storage::PartitionLog;
 use tidegate_types::batch::StoredBatches;
@@ -29,13 +29,13 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::continuity::lacks_records;
 use super::kept_records::{LastEpochs, count_truncation};
-use super::link::{Interrupted, Link, Received, Turn};
+use super::link::{Interrupted, Link, Received, ThrottlePermit};
 use crate::faults::FaultKind;
 use crate::limits::LimitKind;
 use crate::partition::mailbox::{Message, SyncedAppend};
 use crate::partition::role::{Assignment, ReplicaProgress, RoleChange};
 use crate::partition::{LatestRole, Partition, PartitionOffsets};
-use crate::peer::replication::{KnownOffsets, LogEnds, ReplicaCall, ReplicaRequest, ReplicaResponse, Trouble};
+use crate::peer::replication::{FollowerProblem, KnownOffsets, LogEnds, ReplicaCall, ReplicaRequest, ReplicaResponse};
 
 /// The first pause after a failed call.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
@@ -146,12 +146,12 @@ impl Follower {
     /// Copies the leader's log until the partition is closed. The caller aborts the task when the role changes.
     async fn run(self) {
         let mut backoff = BACKOFF_MIN;
-        let mut trouble = None;
+        let mut problem = None;
         let mut has_begun = false;
         loop {
-            let Err(error) = self.copy(&mut backoff, &mut has_begun, trouble).await;
+            let Err(error) = self.copy(&mut backoff, &mut has_begun, problem).await;
             tracing::debug!(leader = %self.leader, %error, "copying the leader's log was interrupted");
-            trouble = self.report(&error);
+            problem = self.report(&error);
 
             // After one lost message the leader can still hand over.
             if backoff > BACKOFF_MIN || !matches!(error, FollowError::Call(_)) {
@@ -169,14 +169,14 @@ impl Follower {
     }
 
     /// Raises the fault that an error shows. Returns what the leader has to be told.
-    fn report(&self, error: &FollowError) -> Option<Trouble> {
+    fn report(&self, error: &FollowError) -> Option<FollowerProblem> {
         let partition = self.partition().ok()?;
         match error {
-            FollowError::Batch(_) | FollowError::Epoch(_) => return Some(Trouble::BadBatch),
+            FollowError::Batch(_) | FollowError::Epoch(_) => return Some(FollowerProblem::BadBatch),
             FollowError::Log(Error::Storage(error))
                 if matches!(**error, tidegate_storage::Error::OutOfSequence { .. }) =>
             {
-                return Some(Trouble::BadBatch);
+                return Some(FollowerProblem::BadBatch);
             }
             FollowError::Log(error) => partition.note_damage(error),
             FollowError::Diverged { .. } if partition.reporter.raise(FaultKind::ReplicaDiverged, error.to_string()) => {
@@ -192,12 +192,12 @@ impl Follower {
         &self,
         backoff: &mut Duration,
         has_begun: &mut bool,
-        mut trouble: Option<Trouble>,
+        mut problem: Option<FollowerProblem>,
     ) -> Result<Infallible, FollowError> {
         self.truncate().await?;
         self.partition()?.reporter.clear(FaultKind::ReplicaDiverged);
         self.tell(Message::Interrupted(None)).await?;
-        let mut turn = if *has_begun { None } else { self.take_turn().await? };
+        let mut permit = if *has_begun { None } else { self.acquire_permit().await? };
 
         let mut known = KnownOffsets::default();
         let mut lacks_producers = self.partition()?.is_out_of_sync();
@@ -209,10 +209,10 @@ impl Follower {
             }
 
             let is_full = self.partition()?.reporter.is_disk_full();
-            let reported = if is_full { Some(Trouble::DiskFull) } else { trouble.take() };
-            let has_skipped = self.fetch(&mut known, reported, &mut turn).await?;
+            let reported = if is_full { Some(FollowerProblem::DiskFull) } else { problem.take() };
+            let has_skipped = self.fetch(&mut known, reported, &mut permit).await?;
             lacks_producers |= has_skipped;
-            *has_begun = turn.is_none();
+            *has_begun = permit.is_none();
             *backoff = BACKOFF_MIN;
             if is_full {
                 tokio::time::sleep(BACKOFF_MAX).await;
@@ -222,13 +222,13 @@ impl Follower {
 
     /// Waits until a throttled replica may begin. One that lacks no record takes no turn, because its fetch may wait at
     /// the leader.
-    async fn take_turn(&self) -> Result<Option<Turn>, FollowError> {
-        let turn = self.partition().map(|partition| partition.context.links.turn(partition.id()))?;
-        let Some(turn) = turn else { return Ok(None) };
+    async fn acquire_permit(&self) -> Result<Option<ThrottlePermit>, FollowError> {
+        let permit = self.partition().map(|partition| partition.context.links.permit(partition.id()))?;
+        let Some(permit) = permit else { return Ok(None) };
 
         let (_, leader_end) = self.epoch_end(self.epoch).await?;
         let is_behind = self.partition()?.offsets().log_end < leader_end;
-        Ok(if is_behind { Some(turn.await) } else { None })
+        Ok(if is_behind { Some(permit.await) } else { None })
     }
 
     /// Removes the records that the leader does not have.
@@ -283,8 +283,8 @@ impl Follower {
     async fn fetch(
         &self,
         known: &mut KnownOffsets,
-        trouble: Option<Trouble>,
-        turn: &mut Option<Turn>,
+        problem: Option<FollowerProblem>,
+        permit: &mut Option<ThrottlePermit>,
     ) -> Result<bool, FollowError> {
         let PartitionOffsets { log_end, synced_end, role, .. } = self.partition()?.offsets();
         // The log may have the records of a later epoch, which this leader must not count.
@@ -298,7 +298,7 @@ impl Follower {
         }
 
         let ends = LogEnds { log_end, synced_end };
-        let received = self.call(ReplicaCall::Fetch { ends, known: *known, trouble, added_by: self.added_by }).await?;
+        let received = self.call(ReplicaCall::Fetch { ends, known: *known, problem, added_by: self.added_by }).await?;
         let (log_start, high_watermark, age_ms) = match received.response {
             ReplicaResponse::Batches { log_start, high_watermark, age_ms } => (log_start, high_watermark, age_ms),
             ReplicaResponse::Trimmed { log_start } => {
@@ -335,7 +335,7 @@ impl Follower {
         // The leader may wait for a replica that has reached the high watermark.
         let old_bytes = if log_end < high_watermark { bytes } else { 0 };
         let pause = self.partition().map(|partition| partition.context.links.throttle(partition.id(), old_bytes))?;
-        *turn = None;
+        *permit = None;
         pause.await;
         Ok(has_gaps)
     }
@@ -358,7 +358,7 @@ impl Follower {
         let mut headers = batches.iter().rev().map(|batch| &batch.header);
         let Some(last) = headers.next().filter(|last| last.last_offset() < high_watermark) else { return Ok(()) };
         let own =
-            LogTip::below(last.first_offset(), &self.partition()?.reader.epochs()).epoch.map_or(0, LeaderEpoch::get);
+            LogEnd::below(last.first_offset(), &self.partition()?.reader.epochs()).epoch.map_or(0, LeaderEpoch::get);
         if last.leader_epoch <= headers.next().map_or(own, |before| before.leader_epoch).max(0) {
             return Ok(());
         }
@@ -374,7 +374,7 @@ impl Follower {
         batches: Vec<SequencedBatch>,
         mut end: Offset,
     ) -> Result<Vec<SequencedBatch>, FollowError> {
-        let mut last_epoch = LogTip::below(end, &self.partition()?.reader.epochs()).epoch.map_or(0, LeaderEpoch::get);
+        let mut last_epoch = LogEnd::below(end, &self.partition()?.reader.epochs()).epoch.map_or(0, LeaderEpoch::get);
         let mut all = Vec::with_capacity(batches.len());
         for batch in batches {
             // The last epoch to end at an offset is asked for first. The earliest one has the records before that

@@ -122,7 +122,7 @@ mod tests {
                 repairs: 0,
                 is_matched: true,
                 is_abandoned: false,
-                is_short: false,
+                is_under_min_isr: false,
                 followers: None,
             };
             let mut hand_over =

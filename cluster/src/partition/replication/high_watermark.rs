@@ -13,7 +13,7 @@ use tidegate_types::topic_config::Durability;
 use tidegate_types::{LeaderEpoch, NodeId, Offset};
 use tokio::time::Instant;
 
-use super::in_sync::{FollowerOffsets, InSync, OwnOffsets, Proposal, Review};
+use super::in_sync::{FollowerOffsets, InSync, InSyncContext, OwnOffsets, Proposal};
 use crate::partition::role::{Assignment, FollowerReport, OnlineNode, RoleChange};
 use crate::peer::replication::LogEnds;
 
@@ -45,8 +45,8 @@ pub(crate) struct PartitionOffsets {
     /// Whether this leader is replaced while its disk stalls. It cannot hand over, and it cannot take its next role
     /// yet.
     pub(crate) is_abandoned: bool,
-    /// Whether this node leads, and [`Assignment::is_short`] holds.
-    pub(crate) is_short: bool,
+    /// Whether this node leads, and [`Assignment::is_under_min_isr`] holds.
+    pub(crate) is_under_min_isr: bool,
     /// `None` unless this node leads the partition and has followers.
     pub(crate) followers: Option<FollowerOffsets>,
 }
@@ -65,7 +65,7 @@ impl PartitionOffsets {
     /// earlier leader has acknowledged. If it has too few of them, it serves the records below the high watermark that
     /// it knows.
     pub(crate) fn is_ready(&self) -> bool {
-        self.is_complete() || self.is_short
+        self.is_complete() || self.is_under_min_isr
     }
 
     /// As [`PartitionOffsets::is_ready`], but a leader with too few followers goes on waiting.
@@ -127,7 +127,7 @@ impl HighWatermark {
             repairs: 0,
             is_matched: false,
             is_abandoned: false,
-            is_short: false,
+            is_under_min_isr: false,
             followers: None,
         };
         let mut high_watermark = Self { durability, offsets, followers: InSync::default() };
@@ -176,7 +176,7 @@ impl HighWatermark {
     /// Takes the replicas that the metadata has for the current role.
     pub(crate) fn set_replicas(&mut self, assignment: &Assignment) {
         self.followers.assign(assignment);
-        self.offsets.is_short = assignment.is_short && assignment.role.refusal().is_none();
+        self.offsets.is_under_min_isr = assignment.is_under_min_isr && assignment.role.refusal().is_none();
         self.update();
     }
 
@@ -213,7 +213,11 @@ impl HighWatermark {
 
     /// Decides whether followers leave or join the in-sync replicas. Also returns when to ask again, unless something
     /// happens before.
-    pub(crate) fn review(&mut self, review: Review<'_>, has_appends: bool) -> (Option<Proposal>, Option<Instant>) {
+    pub(crate) fn review(
+        &mut self,
+        review: InSyncContext<'_>,
+        has_appends: bool,
+    ) -> (Option<Proposal>, Option<Instant>) {
         let PartitionOffsets { high_watermark, log_end, role, role_start, .. } = self.offsets;
         if role.refusal().is_some() {
             return (None, None);
@@ -240,7 +244,7 @@ impl HighWatermark {
         let is_leading = matches!(self.offsets.role, RoleChange::Leading { .. });
         PartitionOffsets {
             followers: self.followers.offsets(self.durability, self.offsets.role_start).filter(|_| is_leading),
-            is_short: is_leading && self.offsets.is_short,
+            is_under_min_isr: is_leading && self.offsets.is_under_min_isr,
             ..self.offsets
         }
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidegate_model::metadata::evidence::LogTip;
+use tidegate_model::metadata::election::LogEnd;
 use tidegate_model::metadata::history::Tombstone;
 use tidegate_types::{LeaderEpoch, Offset, TopicPartition};
 use tokio::time::Instant;
@@ -23,7 +23,7 @@ pub(super) struct LastEpochs {
 impl LastEpochs {
     pub(super) fn of(listed: &[(LeaderEpoch, Offset)], log_end: Offset, current: LeaderEpoch) -> Self {
         let begun = listed.iter().map(|(epoch, _)| *epoch).rfind(|epoch| *epoch <= current);
-        Self { written: LogTip::below(log_end, listed).epoch, begun }
+        Self { written: LogEnd::below(log_end, listed).epoch, begun }
     }
 }
 
@@ -36,7 +36,7 @@ impl Partition {
     /// The epoch of the last unclean election.
     pub(super) fn unclean_epoch(&self) -> Option<LeaderEpoch> {
         let image = Arc::clone(&self.context.metadata.borrow().image);
-        image.topic(self.id.topic.as_str())?.partition(self.id.partition)?.evidence.unclean_epoch
+        image.topic(self.id.topic.as_str())?.partition(self.id.partition)?.election.unclean_epoch
     }
 
     pub(super) fn is_out_of_sync(&self) -> bool {

@@ -84,13 +84,13 @@ struct Shared {
 }
 
 /// The batches of one leader that are not written yet, also those of earlier sessions. The credit bounds them.
-type Unwritten = ByTraffic<Limit>;
+type UnwrittenBytes = ByTraffic<Limit>;
 
 /// The follower's state of one session.
 struct Session<'s> {
     waiting: HashMap<u64, oneshot::Sender<Received>>,
     received_bytes: ByTraffic<u64>,
-    unwritten: &'s Unwritten,
+    unwritten: &'s UnwrittenBytes,
 }
 
 impl Session<'_> {
@@ -135,12 +135,12 @@ pub(crate) struct Links {
     shared: Shared,
     links: Mutex<BTreeMap<NodeId, OpenLink>>,
     /// By the id of the reassignment.
-    paces: Mutex<BTreeMap<u64, Arc<Pace>>>,
+    throttles: Mutex<BTreeMap<u64, Arc<ThrottleState>>>,
 }
 
 /// The pace at which this node copies for one throttled reassignment.
 #[derive(Debug)]
-struct Pace {
+struct ThrottleState {
     /// When the bytes so far are paid for.
     until: Mutex<Instant>,
     /// The replicas that have not begun wait for it in turn.
@@ -149,9 +149,9 @@ struct Pace {
 
 /// Lets one replica of a throttled reassignment get its first batches. Drop it when they count for the throttle.
 #[derive(Debug)]
-pub(super) struct Turn {
+pub(super) struct ThrottlePermit {
     _first_fetch: OwnedMutexGuard<()>,
-    _pace: Arc<Pace>,
+    _pace: Arc<ThrottleState>,
 }
 
 #[derive(Debug)]
@@ -173,7 +173,7 @@ impl Links {
         metadata: watch::Receiver<VersionedImage>,
     ) -> Arc<Self> {
         let shared = Shared { transport, node, metadata };
-        Arc::new(Self { shared, links: Mutex::default(), paces: Mutex::default() })
+        Arc::new(Self { shared, links: Mutex::default(), throttles: Mutex::default() })
     }
 
     /// This node, with the id of its data directory.
@@ -193,19 +193,19 @@ impl Links {
 
     /// The wait before the first fetch of a replica; `None` if it has no throttle. Without the wait, all replicas of a
     /// reassignment would get their first batches at once.
-    pub(super) fn turn(&self, id: &TopicPartition) -> Option<impl Future<Output = Turn> + use<>> {
-        let (pace, _) = self.pace_of(id)?;
+    pub(super) fn permit(&self, id: &TopicPartition) -> Option<impl Future<Output = ThrottlePermit> + use<>> {
+        let (pace, _) = self.throttle_state_of(id)?;
         Some(async move {
             let first_fetch = Arc::clone(&pace.first_fetch).lock_owned().await;
             let until = *pace.until.lock();
             sleep_until(until).await;
-            Turn { _first_fetch: first_fetch, _pace: pace }
+            ThrottlePermit { _first_fetch: first_fetch, _pace: pace }
         })
     }
 
     /// The pause after `bytes` of a throttled replica were copied.
     pub(super) fn throttle(&self, id: &TopicPartition, bytes: usize) -> impl Future<Output = ()> + use<> {
-        let until = self.pace_of(id).filter(|_| bytes > 0).map(|(pace, rate)| {
+        let until = self.throttle_state_of(id).filter(|_| bytes > 0).map(|(pace, rate)| {
             let mut until = pace.until.lock();
             *until = Instant::now().max(*until) + Duration::from_secs_f64(bytes as f64 / rate as f64);
             *until
@@ -219,11 +219,11 @@ impl Links {
 
     /// Whether the throttle of a reassignment keeps a replica from fetching at `now`.
     pub(crate) fn is_throttled(&self, id: &TopicPartition, now: Instant) -> bool {
-        self.pace_of(id).is_some_and(|(pace, _)| *pace.until.lock() > now.max(Instant::now()))
+        self.throttle_state_of(id).is_some_and(|(pace, _)| *pace.until.lock() > now.max(Instant::now()))
     }
 
     /// The pace and its bytes per second, while a throttled reassignment fills this node's new replica of a partition.
-    fn pace_of(&self, id: &TopicPartition) -> Option<(Arc<Pace>, u64)> {
+    fn throttle_state_of(&self, id: &TopicPartition) -> Option<(Arc<ThrottleState>, u64)> {
         let image = &self.shared.metadata.borrow().image;
         let me = self.shared.node.node_id;
         let state = image.topic(id.topic.as_str())?.partition(id.partition)?;
@@ -231,10 +231,10 @@ impl Links {
         let rate = image.throttle_of(moving.reassignment)?.max(1);
 
         let now = Instant::now();
-        let mut paces = self.paces.lock();
-        paces.retain(|_, pace| Arc::strong_count(pace) > 1 || *pace.until.lock() > now);
-        let new = || Arc::new(Pace { until: Mutex::new(now), first_fetch: Arc::default() });
-        Some((Arc::clone(paces.entry(moving.reassignment).or_insert_with(new)), rate))
+        let mut throttles = self.throttles.lock();
+        throttles.retain(|_, pace| Arc::strong_count(pace) > 1 || *pace.until.lock() > now);
+        let new = || Arc::new(ThrottleState { until: Mutex::new(now), first_fetch: Arc::default() });
+        Some((Arc::clone(throttles.entry(moving.reassignment).or_insert_with(new)), rate))
     }
 }
 
@@ -269,7 +269,7 @@ impl Shared {
         &self,
         leader: NodeId,
         id: SessionId,
-        unwritten: &Unwritten,
+        unwritten: &UnwrittenBytes,
         inbox: &mut mpsc::Receiver<Call>,
     ) -> Result<(), CallError> {
         let mut session = Session { waiting: HashMap::new(), received_bytes: ByTraffic::default(), unwritten };

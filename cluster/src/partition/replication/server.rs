@@ -11,7 +11,7 @@ use crate::partition::mailbox::Message;
 use crate::partition::role::{FollowerReport, OnlineNode, ReplicaProgress, RoleChange};
 use crate::partition::{Partition, PartitionOffsets};
 use crate::peer::body::BodyPart;
-use crate::peer::replication::{FETCH_BYTES_MAX, KnownOffsets, LogEnds, ReplicaCall, ReplicaResponse, Trouble};
+use crate::peer::replication::{FETCH_BYTES_MAX, FollowerProblem, KnownOffsets, LogEnds, ReplicaCall, ReplicaResponse};
 use crate::stored::{FileRanges, ReadRange, find};
 
 /// How long a fetch waits for records when there are only new offsets to tell.
@@ -42,9 +42,9 @@ impl Partition {
                 Some(self.epoch_end(epoch, asked).await.unwrap_or(ReplicaResponse::Failed))
             }
             ReplicaCall::Producers => None,
-            ReplicaCall::Fetch { ends, known, trouble, added_by } => {
+            ReplicaCall::Fetch { ends, known, problem, added_by } => {
                 let reported_in = partition_epoch(&self.offsets());
-                let is_full = trouble == Some(Trouble::DiskFull);
+                let is_full = problem == Some(FollowerProblem::DiskFull);
                 let report = FollowerReport { ends, log_start: known.log_start, is_full, added_by };
                 let progress = ReplicaProgress::Follower { epoch, follower, report };
                 if self.mailbox.send(Message::Replica(progress)).await.is_err() {
@@ -112,9 +112,9 @@ impl Partition {
         &self,
         epoch: LeaderEpoch,
         from: Offset,
-        trouble: Option<Trouble>,
+        problem: Option<FollowerProblem>,
     ) -> Result<(ReplicaResponse, Option<BodyPart>), Error> {
-        let found = self.batches_for_follower(from, trouble).await.inspect_err(|error| self.note_damage(error))?;
+        let found = self.batches_for_follower(from, problem).await.inspect_err(|error| self.note_damage(error))?;
         // Read after the batches: what a node reads that has become a follower meanwhile comes from another leader.
         let now = self.offsets();
         let log_start = self.reader.log_start();
@@ -163,10 +163,10 @@ impl Partition {
     async fn batches_for_follower(
         &self,
         from: Offset,
-        trouble: Option<Trouble>,
+        problem: Option<FollowerProblem>,
     ) -> Result<Option<(BodyPart, Offset)>, Error> {
-        let end = if trouble == Some(Trouble::DiskFull) { from } else { self.offsets().log_end };
-        if trouble == Some(Trouble::BadBatch) {
+        let end = if problem == Some(FollowerProblem::DiskFull) { from } else { self.offsets().log_end };
+        if problem == Some(FollowerProblem::BadBatch) {
             return Ok(self.verify(from, FETCH_BYTES_MAX).await?.map(|(bytes, next)| (BodyPart::Bytes(bytes), next)));
         }
         if from >= end || self.reader.bytes_from(from) < FILE_BYTES_MIN {

@@ -24,12 +24,12 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end -}}
 
 {{/* The first three pods found the cluster, and later ones join it. So more replicas restart no pod. */}}
-{{- define "tidegate.founders" -}}
-{{- $founders := list -}}
+{{- define "tidegate.initialVoters" -}}
+{{- $voters := list -}}
 {{- range until (min 3 .Values.replicas | int) -}}
-{{- $founders = append $founders (printf "%d@%s-%d.%s:8081" . (include "tidegate.name" $) . (include "tidegate.domain" $)) -}}
+{{- $voters = append $voters (printf "%d@%s-%d.%s:8081" . (include "tidegate.name" $) . (include "tidegate.domain" $)) -}}
 {{- end -}}
-{{- join "," $founders -}}
+{{- join "," $voters -}}
 {{- end -}}
 
 {{/* The configuration that all nodes share, in TOML. */}}
@@ -38,7 +38,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
   "log.dirs" "/var/lib/tidegate/data"
   "log.format" "json"
   "listeners" "CLIENT://0.0.0.0:8080,PEER://0.0.0.0:8081,KAFKA://0.0.0.0:9092"
-  "controller.quorum.voters" (include "tidegate.founders" .)
+  "controller.quorum.voters" (include "tidegate.initialVoters" .)
   "cluster.secret.file" "/etc/tidegate/secret/cluster.secret"
   "auth.admin.token.file" "/etc/tidegate/secret/admin.token"
 -}}

@@ -64,7 +64,7 @@ export type ExecuteFields = BeginFields & { idempotency_key?: string };
 
 export type QueueAcks = { name: string; ack: string[] };
 export type ReceiveFields = { lease_ms?: number; worker?: string; encoding?: ReadFields['encoding'] };
-export type Verdicts = {
+export type RecordAcks = {
   ack?: string[];
   nack?: { receipt: string; delay_ms?: number; error?: string }[];
   reject?: { receipt: string; error?: string }[];
@@ -89,7 +89,7 @@ export type ClientFrame =
   | { op: 'commit'; transaction_id: string; steps: number }
   | { op: 'abort'; transaction_id: string }
   | ({ op: 'receive'; queue: string; idempotency_key: string; max_records: number } & ReceiveFields)
-  | ({ op: 'settle'; queue: string } & Verdicts)
+  | ({ op: 'settle'; queue: string } & RecordAcks)
   | { op: 'ping' | 'pong' };
 
 type Position = { sub?: number; cursor: string };

@@ -26,8 +26,8 @@ export function socketQueue(connection: Connection, queue: string, fields: Recei
       return { ...lease, records: records as LiveJob[] };
     },
 
-    async settle(verdicts, signal) {
-      const settled = await retry(settings, signal, () => connection.request({ ...verdicts, op: 'settle', queue }, signal));
+    async settle(acks, signal) {
+      const settled = await retry(settings, signal, () => connection.request({ ...acks, op: 'settle', queue }, signal));
       return (settled as Settled).results[0]?.outcome;
     },
   };

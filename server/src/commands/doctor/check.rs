@@ -5,7 +5,7 @@ use serde::Serialize;
 /// The result of a check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Verdict {
+pub(super) enum Status {
     Ok,
     /// It works, and could be better.
     Warning,
@@ -18,7 +18,7 @@ pub(super) enum Verdict {
 #[derive(Debug, Serialize)]
 pub(super) struct Check {
     pub(super) check: &'static str,
-    pub(super) verdict: Verdict,
+    pub(super) status: Status,
     /// What was found.
     pub(super) detail: String,
     /// What to do; empty if there is nothing to do.
@@ -28,19 +28,19 @@ pub(super) struct Check {
 
 impl Check {
     pub(super) fn ok(check: &'static str, detail: impl Into<String>) -> Self {
-        Self { check, verdict: Verdict::Ok, detail: detail.into(), fix: String::new() }
+        Self { check, status: Status::Ok, detail: detail.into(), fix: String::new() }
     }
 
     pub(super) fn skipped(check: &'static str, detail: impl Into<String>) -> Self {
-        Self { check, verdict: Verdict::Skipped, detail: detail.into(), fix: String::new() }
+        Self { check, status: Status::Skipped, detail: detail.into(), fix: String::new() }
     }
 
     pub(super) fn not_ok(
-        verdict: Verdict,
+        status: Status,
         check: &'static str,
         detail: impl Into<String>,
         fix: impl Into<String>,
     ) -> Self {
-        Self { check, verdict, detail: detail.into(), fix: fix.into() }
+        Self { check, status, detail: detail.into(), fix: fix.into() }
     }
 }

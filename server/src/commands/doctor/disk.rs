@@ -10,7 +10,7 @@ use tidegate_storage::io::RealIo;
 use tidegate_types::Clock;
 use tidegate_types::time::SystemClock;
 
-use super::check::{Check, Verdict};
+use super::check::{Check, Status};
 
 /// The number of measured syncs. A slow disk takes a second for them.
 const SYNCS: usize = 20;
@@ -23,7 +23,7 @@ pub(super) fn checks(dir: &Path) -> Vec<Check> {
         let message = error.to_string();
         let detail = message.lines().next().unwrap_or_default();
         let fix = "move the directory away or delete it, or give the node another one";
-        return vec![Check::not_ok(Verdict::Fail, "data format", detail, fix)];
+        return vec![Check::not_ok(Status::Fail, "data format", detail, fix)];
     }
     vec![free_space(dir), sync(dir)]
 }
@@ -34,7 +34,7 @@ fn free_space(dir: &Path) -> Check {
         Ok(found) => found,
         Err(error) => {
             return Check::not_ok(
-                Verdict::Fail,
+                Status::Fail,
                 CHECK,
                 format!("{}: {error}", dir.display()),
                 "name the node's data directory",
@@ -52,8 +52,8 @@ fn check_free_space(free: u64, percent: u64) -> Check {
     let detail = format!("{} free ({percent} %)", HumanBytes(free));
     let fix = "lower retention.ms or retention.bytes, trim topics, or grow the disk: writes fail when the disk is full";
     match (free, percent) {
-        (..GIB, _) => Check::not_ok(Verdict::Fail, CHECK, detail, fix),
-        (_, ..10) => Check::not_ok(Verdict::Warning, CHECK, detail, fix),
+        (..GIB, _) => Check::not_ok(Status::Fail, CHECK, detail, fix),
+        (_, ..10) => Check::not_ok(Status::Warning, CHECK, detail, fix),
         _ => Check::ok(CHECK, detail),
     }
 }
@@ -63,7 +63,7 @@ fn sync(dir: &Path) -> Check {
     match measure(dir) {
         Ok(times) => check_sync_times(&times),
         Err(error) => Check::not_ok(
-            Verdict::Fail,
+            Status::Fail,
             CHECK,
             format!("{}: {error}", dir.display()),
             "the node's user needs write permission",
@@ -102,13 +102,13 @@ fn check_sync_times(times: &[Duration]) -> Check {
     );
     if median > SLOW {
         Check::not_ok(
-            Verdict::Warning,
+            Status::Warning,
             CHECK,
             detail,
             "every acknowledged write waits for a sync: use a disk with power-loss protection",
         )
     } else if median < SUSPICIOUS {
-        Check::not_ok(Verdict::Warning, CHECK, detail, "no disk is that fast: is it a tmpfs, or does it ignore syncs?")
+        Check::not_ok(Status::Warning, CHECK, detail, "no disk is that fast: is it a tmpfs, or does it ignore syncs?")
     } else {
         Check::ok(CHECK, detail)
     }
@@ -124,12 +124,12 @@ mod tests {
 
     /// A disk that is nearly full, slow, or suspiciously fast gets a warning.
     #[test]
-    fn verdicts() {
-        assert_eq!(check_free_space(1 << 29, 50).verdict, Verdict::Fail);
-        assert_eq!(check_free_space(1 << 40, 5).verdict, Verdict::Warning);
-        assert_eq!(check_free_space(1 << 40, 50).verdict, Verdict::Ok);
-        for (micros, verdict) in [(1, Verdict::Warning), (1_000, Verdict::Ok), (100_000, Verdict::Warning)] {
-            assert_eq!(check_sync_times(&[Duration::from_micros(micros); 3]).verdict, verdict);
+    fn statuses() {
+        assert_eq!(check_free_space(1 << 29, 50).status, Status::Fail);
+        assert_eq!(check_free_space(1 << 40, 5).status, Status::Warning);
+        assert_eq!(check_free_space(1 << 40, 50).status, Status::Ok);
+        for (micros, status) in [(1, Status::Warning), (1_000, Status::Ok), (100_000, Status::Warning)] {
+            assert_eq!(check_sync_times(&[Duration::from_micros(micros); 3]).status, status);
         }
     }
 
@@ -140,7 +140,7 @@ mod tests {
         tidegate_storage::io::write_atomically(&RealIo, &identity, b"tidegate.format=2\n").unwrap();
         let found = checks(dir.path());
         assert_eq!(found.len(), 1, "{found:?}");
-        assert!(found[0].verdict == Verdict::Fail && found[0].detail.contains("development build"), "{found:?}");
+        assert!(found[0].status == Status::Fail && found[0].detail.contains("development build"), "{found:?}");
     }
 
     /// The measurement leaves no file. The error for a missing directory names it.
@@ -151,7 +151,7 @@ mod tests {
         assert_eq!(dir.path().read_dir().unwrap().count(), 0);
         let missing = dir.path().join("missing");
         for check in checks(&missing) {
-            assert!(check.verdict == Verdict::Fail && check.detail.contains("missing"), "{check:?}");
+            assert!(check.status == Status::Fail && check.detail.contains("missing"), "{check:?}");
         }
     }
 }

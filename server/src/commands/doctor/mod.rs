@@ -7,10 +7,10 @@ mod node;
 use std::path::PathBuf;
 
 use tidegate_cli::{Failure, Invocation};
-use tidegate_transfer::terminal::output::{CellColor, Field, Look, Output, styled_table};
+use tidegate_transfer::terminal::output::{CellColor, Field, Output, OutputStyle, styled_table};
 
 use super::config::load_file;
-use check::{Check, Verdict};
+use check::{Check, Status};
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -40,8 +40,8 @@ pub(super) fn run(arguments: &DoctorArguments, invocation: &Invocation) -> Resul
 }
 
 fn show(checks: &[Check], output: &Output) -> Result<(), Failure> {
-    let failed = checks.iter().filter(|check| check.verdict == Verdict::Fail).count();
-    output.list(checks, |check| check.check.to_owned(), |look| text(look, checks))?;
+    let failed = checks.iter().filter(|check| check.status == Status::Fail).count();
+    output.list(checks, |check| check.check.to_owned(), |style| text(style, checks))?;
     if failed == 0 {
         output.note(&summary(checks));
         return Ok(());
@@ -52,31 +52,31 @@ fn show(checks: &[Check], output: &Output) -> Result<(), Failure> {
 
 /// The summary if no check has failed.
 fn summary(checks: &[Check]) -> String {
-    let with = |verdict| checks.iter().filter(|check| check.verdict == verdict).count();
+    let with = |status| checks.iter().filter(|check| check.status == status).count();
     let some = |count: usize, word: &str| if count == 0 { String::new() } else { format!(", {count} {word}") };
-    let warnings = with(Verdict::Warning);
-    let skipped = with(Verdict::Skipped);
+    let warnings = with(Status::Warning);
+    let skipped = with(Status::Skipped);
     let head = if warnings + skipped == 0 { "no problems" } else { "no check failed" };
     format!(
         "{head}: {} ok{}{}",
-        with(Verdict::Ok),
+        with(Status::Ok),
         some(warnings, if warnings == 1 { "warning" } else { "warnings" }),
         some(skipped, "skipped")
     )
 }
 
-fn text(look: Look, checks: &[Check]) -> String {
+fn text(style: OutputStyle, checks: &[Check]) -> String {
     let row = |check: &Check| {
-        let verdict = match check.verdict {
-            Verdict::Ok => Field::new(CellColor::Good, "ok"),
-            Verdict::Warning => Field::new(CellColor::Doubtful, "warning"),
-            Verdict::Fail => Field::new(CellColor::Bad, "FAIL"),
-            Verdict::Skipped => Field::from("skipped"),
+        let status = match check.status {
+            Status::Ok => Field::new(CellColor::Good, "ok"),
+            Status::Warning => Field::new(CellColor::Doubtful, "warning"),
+            Status::Fail => Field::new(CellColor::Bad, "FAIL"),
+            Status::Skipped => Field::from("skipped"),
         };
         let fix = if check.fix.is_empty() { String::new() } else { format!("; {}", check.fix) };
-        vec![check.check.into(), verdict, format!("{}{fix}", check.detail).into()]
+        vec![check.check.into(), status, format!("{}{fix}", check.detail).into()]
     };
-    styled_table(look, &["CHECK", "RESULT", "DETAILS"], checks.iter().map(row))
+    styled_table(style, &["CHECK", "RESULT", "DETAILS"], checks.iter().map(row))
 }
 
 /// Checks the hard limit of open files. A node raises its soft limit to it, and needs a file for each partition and
@@ -87,7 +87,7 @@ fn file_handles() -> Check {
     let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
     match limit.maximum {
         Some(maximum) if maximum < WANTED => Check::not_ok(
-            Verdict::Warning,
+            Status::Warning,
             CHECK,
             format!("a node started from this shell can have {maximum} open files"),
             "raise the hard limit first: ulimit -Hn 65536 as root, or LimitNOFILE=65536 in its unit",
@@ -101,9 +101,9 @@ fn configuration(file: &std::path::Path) -> Check {
     const CHECK: &str = "configuration";
     match load_file(file) {
         Ok(loaded) if loaded.warnings.is_empty() => Check::ok(CHECK, format!("{} is valid", file.display())),
-        Ok(loaded) => Check::not_ok(Verdict::Warning, CHECK, loaded.warnings.join("; "), "remove those lines"),
+        Ok(loaded) => Check::not_ok(Status::Warning, CHECK, loaded.warnings.join("; "), "remove those lines"),
         Err(error) => Check::not_ok(
-            Verdict::Fail,
+            Status::Fail,
             CHECK,
             error.problems.join("; "),
             "a node would not start with this configuration",

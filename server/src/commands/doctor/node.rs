@@ -7,7 +7,7 @@ use tidegate_client::{Client, ClusterDescription, Error, NodeDescription, Proble
 use tidegate_types::Clock;
 use tidegate_types::time::SystemClock;
 
-use super::check::{Check, Verdict};
+use super::check::{Check, Status};
 
 /// The header `Date` has whole seconds, so a smaller difference proves nothing.
 const SKEW_FINE_MS: i64 = 1_500;
@@ -62,7 +62,7 @@ fn unreachable(error: &Error, server: &Server) -> Check {
         Error::Problem(_) => (format!("{} says: {error}", server.url), "see the node's log".to_owned()),
         _ => (format!("{}: {error}", server.url), "see the node's log".to_owned()),
     };
-    Check::not_ok(Verdict::Fail, "reachable", detail, fix)
+    Check::not_ok(Status::Fail, "reachable", detail, fix)
 }
 
 fn ready(answer: Result<(), Error>) -> Check {
@@ -75,7 +75,7 @@ fn ready(answer: Result<(), Error>) -> Check {
             };
             let failing = error.problem().and_then(list).map(|checks| format!(" ({checks})")).unwrap_or_default();
             Check::not_ok(
-                Verdict::Fail,
+                Status::Fail,
                 "ready",
                 format!("{error}{failing}"),
                 "wait, and see the node's log if it stays so",
@@ -101,10 +101,10 @@ fn skew(date: Option<&str>, local_millis: i64) -> Check {
     if amount_ms <= SKEW_FINE_MS {
         Check::ok("clock", "the node's clock and this one agree (to the second)")
     } else if amount_ms <= SKEW_BAD_MS {
-        Check::not_ok(Verdict::Warning, "clock", words, "synchronize both with NTP")
+        Check::not_ok(Status::Warning, "clock", words, "synchronize both with NTP")
     } else {
         Check::not_ok(
-            Verdict::Fail,
+            Status::Fail,
             "clock",
             words,
             "synchronize both with NTP: retention and timestamps depend on the clock",
@@ -117,7 +117,7 @@ fn version(answer: Result<String, Error>) -> Check {
     match answer {
         Ok(node) if node == own => Check::ok("version", format!("the node and this command are both {own}")),
         Ok(node) => Check::not_ok(
-            Verdict::Warning,
+            Status::Warning,
             "version",
             format!("the node is {node}, this command is {own}"),
             "use the command of the node's version",
@@ -132,7 +132,7 @@ fn cluster(answer: Result<ClusterDescription, Error>) -> Check {
         Err(error) if error.problem().is_some_and(|problem| matches!(problem.status, Some(401 | 403))) => {
             return Check::skipped("cluster", format!("{error}; `tidegate login` stores a credential"));
         }
-        Err(error) => return Check::not_ok(Verdict::Fail, "cluster", error.to_string(), "see the node's log"),
+        Err(error) => return Check::not_ok(Status::Fail, "cluster", error.to_string(), "see the node's log"),
     };
     match problems_of(&cluster) {
         problems if problems.is_empty() => Check::ok(
@@ -147,7 +147,7 @@ fn cluster(answer: Result<ClusterDescription, Error>) -> Check {
             } else {
                 advice.join("; ")
             };
-            Check::not_ok(Verdict::Fail, "cluster", problems.join("; "), fix)
+            Check::not_ok(Status::Fail, "cluster", problems.join("; "), fix)
         }
     }
 }
@@ -168,7 +168,7 @@ fn kafka(nodes: &[NodeDescription]) -> Check {
             }
             Some(_) => continue,
         };
-        return Check::not_ok(Verdict::Warning, "kafka", format!("node {} {detail}", node.node_id), fix);
+        return Check::not_ok(Status::Warning, "kafka", format!("node {} {detail}", node.node_id), fix);
     }
     Check::ok("kafka", format!("bootstrap.servers={}", addresses.join(",")))
 }
@@ -185,13 +185,13 @@ mod tests {
                 serde_json::json!({"node_id": 1, "roles": ["broker"], "client_address": "", "kafka_address": address});
             serde_json::from_value::<NodeDescription>(json).unwrap()
         };
-        for (addresses, verdict) in [
-            ([None, None], Verdict::Ok),
-            ([Some("a:1"), Some("b:1")], Verdict::Ok),
-            ([Some("a:1"), None], Verdict::Warning),
-            ([Some("a:1"), Some("a:1")], Verdict::Warning),
+        for (addresses, status) in [
+            ([None, None], Status::Ok),
+            ([Some("a:1"), Some("b:1")], Status::Ok),
+            ([Some("a:1"), None], Status::Warning),
+            ([Some("a:1"), Some("a:1")], Status::Warning),
         ] {
-            assert_eq!(kafka(&addresses.map(node)).verdict, verdict, "{addresses:?}");
+            assert_eq!(kafka(&addresses.map(node)).status, status, "{addresses:?}");
         }
     }
 
@@ -200,17 +200,17 @@ mod tests {
     fn skews() {
         let date = Some("Tue, 14 Nov 2023 22:13:20 GMT");
         let at = 1_700_000_000_000;
-        for (local, verdict) in [
-            (at, Verdict::Ok),
-            (at + 999, Verdict::Ok),
-            (at + 5_000, Verdict::Warning),
-            (at - 5_000, Verdict::Warning),
-            (at + 60_000, Verdict::Fail),
-            (at - 60_000, Verdict::Fail),
+        for (local, status) in [
+            (at, Status::Ok),
+            (at + 999, Status::Ok),
+            (at + 5_000, Status::Warning),
+            (at - 5_000, Status::Warning),
+            (at + 60_000, Status::Fail),
+            (at - 60_000, Status::Fail),
         ] {
-            assert_eq!(skew(date, local).verdict, verdict, "{}", local - at);
+            assert_eq!(skew(date, local).status, status, "{}", local - at);
         }
-        assert_eq!(skew(None, at).verdict, Verdict::Skipped);
-        assert_eq!(skew(Some("yesterday"), at).verdict, Verdict::Skipped);
+        assert_eq!(skew(None, at).status, Status::Skipped);
+        assert_eq!(skew(Some("yesterday"), at).status, Status::Skipped);
     }
 }

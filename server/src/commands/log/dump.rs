@@ -9,7 +9,7 @@ use tidegate_storage::inspect::{self, DumpEntry, Finding};
 use tidegate_storage::io::{Io, RealIo};
 use tidegate_storage::journal::Entry;
 use tidegate_transfer::record::object;
-use tidegate_transfer::record::show::Show;
+use tidegate_transfer::record::show::RecordOutput;
 use tidegate_transfer::syntax::time;
 use tidegate_transfer::terminal::numbers::{count, records};
 use tidegate_transfer::terminal::output::Output;
@@ -28,7 +28,7 @@ pub(super) fn run(path: &Path, with_records: bool, with_indexes: bool, output: &
             one.map_or_else(String::new, |one| format!(": choose one of its partitions, such as {}", one.display()));
         return Err(Failure::Local(format!("{} has no .log files of its own{advice}", path.display())));
     }
-    let mut dump = Dump { output, show: Show::with_output(output)?, with_records, damage: Vec::new() };
+    let mut dump = Dump { output, show: RecordOutput::with_output(output)?, with_records, damage: Vec::new() };
     let outcome = if is_small {
         dump.small_file(path)
     } else {
@@ -49,7 +49,7 @@ pub(super) fn run(path: &Path, with_records: bool, with_indexes: bool, output: &
 struct Dump<'o> {
     output: &'o Output,
     /// The output for programs.
-    show: Show<'static>,
+    show: RecordOutput<'static>,
     with_records: bool,
     damage: Vec<Finding>,
 }
@@ -256,8 +256,10 @@ fn batch_line(position: u64, batch: &StoredBatch) -> String {
     let producer = match h.producer() {
         None if h.is_marker() => format!(", producer {} epoch {}", h.producer_id, h.producer_epoch),
         None => String::new(),
-        Some(stamp) if stamp.is_idempotency_key() => format!(", key {:#018x}", stamp.id),
-        Some(stamp) => format!(", producer {} epoch {} from sequence {}", stamp.id, stamp.epoch, stamp.sequence),
+        Some(producer) if producer.is_idempotency_key() => format!(", key {:#018x}", producer.id),
+        Some(producer) => {
+            format!(", producer {} epoch {} from sequence {}", producer.id, producer.epoch, producer.sequence)
+        }
     };
     format!(
         "  at {position}: offsets {}..{}, {}, {} bytes, {}, epoch {}, newest {}, crc {:#010x}{producer}{kind}\n",

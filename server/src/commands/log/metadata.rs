@@ -32,7 +32,7 @@ fn local(error: tidegate_storage::Error) -> Failure {
 /// Lists the found topics, and restores the metadata if `yes`.
 pub(super) fn run(path: &Path, yes: bool, invocation: &Invocation) -> Result<(), Failure> {
     keep_files_private();
-    let lost = LostMetadata::look(Arc::new(RealIo), path).map_err(failure)?;
+    let lost = LostMetadata::inspect(Arc::new(RealIo), path).map_err(failure)?;
     let topics = lost.topics().to_vec();
     if !yes {
         show(&topics, false, invocation)?;

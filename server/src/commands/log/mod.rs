@@ -49,7 +49,7 @@ pub(crate) enum LogCommand {
     },
     /// Repair the files of a stopped node; without --yes only show what would be done
     #[command(
-        after_help = "Nothing is deleted: removed data is kept in a directory TOPIC-PARTITION.repair-TIME beside the log.\nA log that the node cannot open is cut at the first damage. A log that it can open is not changed,\nbecause consumers can read the records behind the damage.\n\nExamples:\n  tidegate log repair tidegate-data            # shows what it would do\n  tidegate log repair tidegate-data --yes\n  tidegate log repair tidegate-data/orders-0 --cut --yes\n  tidegate log repair --metadata tidegate-data\n  tidegate log repair --quorum tidegate-data"
+        after_help = "Nothing is deleted: removed data is kept in a directory TOPIC-PARTITION.repair-TIME beside the log.\nA log that the node cannot open is cut at the first damage. A log that it can open is not changed,\nbecause consumers can read the records behind the damage.\n\nExamples:\n  tidegate log repair tidegate-data            # shows what it would do\n  tidegate log repair tidegate-data --yes\n  tidegate log repair tidegate-data/orders-0 --truncate --yes\n  tidegate log repair --metadata tidegate-data\n  tidegate log repair --quorum tidegate-data"
     )]
     Repair {
         /// A data directory, or a partition's directory in it
@@ -57,12 +57,12 @@ pub(crate) enum LogCommand {
         path: PathBuf,
         /// Also cut logs that the node can open, at their first damage
         #[arg(long)]
-        cut: bool,
+        truncate: bool,
         /// Rebuild a lost metadata/ from the partitions: topics with their ids and records, but without their configs
-        #[arg(long, conflicts_with = "cut")]
+        #[arg(long, conflicts_with = "truncate")]
         metadata: bool,
         /// Make the node the only voter of its cluster, after the majority of the voters was lost for good
-        #[arg(long, conflicts_with_all = ["cut", "metadata"])]
+        #[arg(long, conflicts_with_all = ["truncate", "metadata"])]
         quorum: bool,
         /// Make the change
         #[arg(long)]
@@ -76,17 +76,17 @@ pub(super) fn run(command: &LogCommand, invocation: &Invocation) -> Result<(), F
     crate::open_files::raise();
     match command {
         LogCommand::Dump { path, records, indexes } => {
-            warn_if_held(path, output);
+            warn_if_locked(path, output);
             dump::run(path, *records, *indexes, output)
         }
         LogCommand::Verify { path } => {
             check_format(&RealIo, path).map_err(findings::failure)?;
-            verify::run(path, warn_if_held(path, output), output).and_then(|()| check_metadata(path))
+            verify::run(path, warn_if_locked(path, output), output).and_then(|()| check_metadata(path))
         }
         LogCommand::Repair { path, metadata: true, yes, .. } => metadata::run(path, *yes, invocation),
         LogCommand::Repair { path, quorum: true, yes, .. } => quorum::run(path, *yes, invocation),
-        LogCommand::Repair { path, cut, yes, .. } => {
-            repair::run(path, *cut, *yes, output).and_then(|()| check_metadata(path))
+        LogCommand::Repair { path, truncate, yes, .. } => {
+            repair::run(path, *truncate, *yes, output).and_then(|()| check_metadata(path))
         }
     }
 }
@@ -101,17 +101,17 @@ fn check_metadata(path: &Path) -> Result<(), Failure> {
 }
 
 /// Writes a note if a running node uses the files at `path`. Returns whether one does.
-fn warn_if_held(path: &Path, output: &Output) -> bool {
-    let is_held = is_held(path);
-    if is_held {
+fn warn_if_locked(path: &Path, output: &Output) -> bool {
+    let is_locked = is_locked(path);
+    if is_locked {
         output.note("a node is using this directory: unfinished writes can look like damage; stop the node for a reliable result");
     }
-    is_held
+    is_locked
 }
 
 /// Whether a running node holds the lock of the data directory that `path` is or lies in. A missing lock file is not
 /// created.
-fn is_held(path: &Path) -> bool {
+fn is_locked(path: &Path) -> bool {
     let absolute = path.canonicalize().unwrap_or_else(|_| path.to_owned());
     absolute.ancestors().take(3).any(|directory| {
         let has_lock =

@@ -23,14 +23,14 @@ struct PlanResult<'a> {
 }
 
 /// Plans the repair of a data directory or of one partition in it, and applies the plans if `yes`.
-pub(super) fn run(path: &Path, cut: bool, yes: bool, output: &Output) -> Result<(), Failure> {
+pub(super) fn run(path: &Path, truncate: bool, yes: bool, output: &Output) -> Result<(), Failure> {
     // The directory's name tells the partition, so the path must end with it.
     let path = &if path.file_name().is_none() {
         path.canonicalize().unwrap_or_else(|_| path.to_owned())
     } else {
         path.to_owned()
     };
-    let repair = Repair::plan(Arc::new(RealIo), path, cut).map_err(failure)?;
+    let repair = Repair::plan(Arc::new(RealIo), path, truncate).map_err(failure)?;
     let plans = repair.plans().iter().filter(|plan| !plan.actions.is_empty() || !plan.left.is_empty());
     let mut results: Vec<PlanResult<'_>> = plans.map(|plan| PlanResult { plan, aside: None, is_done: false }).collect();
     let is_needed = results.iter().any(|result| !result.plan.actions.is_empty());

@@ -14,11 +14,11 @@ use super::findings::{failure, finding_json, name, refuse_damage, sentence};
 
 /// Checks a data directory or one partition. If a node is running, findings are checked up to three times, because they
 /// can be writes in progress.
-pub(super) fn run(path: &Path, is_held: bool, output: &Output) -> Result<(), Failure> {
-    let mut again = |looks: u32| {
-        let goes_on = is_held && looks < 3;
+pub(super) fn run(path: &Path, is_locked: bool, output: &Output) -> Result<(), Failure> {
+    let mut again = |attempts: u32| {
+        let goes_on = is_locked && attempts < 3;
         if goes_on {
-            std::thread::sleep(Duration::from_millis(100) * looks * looks);
+            std::thread::sleep(Duration::from_millis(100) * attempts * attempts);
         }
         goes_on
     };

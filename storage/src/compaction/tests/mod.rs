@@ -274,7 +274,7 @@ fn a_log_shrinks_to_the_latest_records() {
     let mut log = filled(&io, &mut model, 100, 4);
     let bytes = log.reader().size_bytes();
     let segments = log.compactor().segments();
-    let looked = log.compactor().look(&round(log.log_end(), 0, 0, 0).policy, log.log_end(), moment(10_000));
+    let looked = log.compactor().compaction_due(&round(log.log_end(), 0, 0, 0).policy, log.log_end(), moment(10_000));
     assert_eq!(looked, Some(DirtyRatio { ratio: 1.0, is_overdue: false }));
     let CompactionResult::Done(report) = run(&mut log, 10_000, LONG, 1 << 20).unwrap() else { panic!() };
     assert!(segments > 20 && report.segments_in == segments - 1, "{report:?}");
@@ -287,7 +287,10 @@ fn a_log_shrinks_to_the_latest_records() {
     }
     let CompactionResult::Done(report) = run(&mut log, 10_000, LONG, 1 << 20).unwrap() else { panic!() };
     assert!(report.segments_out < 6 && log.compactor().segments() < 8, "{report:?}");
-    assert_eq!(log.compactor().look(&round(log.log_end(), 0, 0, 0).policy, log.log_end(), moment(10_000)), None);
+    assert_eq!(
+        log.compactor().compaction_due(&round(log.log_end(), 0, 0, 0).policy, log.log_end(), moment(10_000)),
+        None
+    );
     let steps = disk.steps();
     let CompactionResult::Done(again) = run(&mut log, 10_000, LONG, 1 << 20).unwrap() else { panic!() };
     assert_eq!((again.segments_in, again.first_dirty, disk.steps()), (0, report.first_dirty, steps));

@@ -97,7 +97,7 @@ fn files_removed_during_a_check_are_no_damage() {
     ];
     for (base, happens, records) in cases {
         let busy = Busy { disk: stopped(), at: log_file(base), happens: Mutex::new(Some(happens)) };
-        let report = verify_all(&busy, Path::new(ROOT), &mut |looks| looks < 3).unwrap();
+        let report = verify_all(&busy, Path::new(ROOT), &mut |attempts| attempts < 3).unwrap();
         let said: Vec<_> =
             report.partitions.iter().flat_map(|p| p.summary.findings.iter().chain(&p.summary.notes)).collect();
         assert_eq!(said, Vec::<&Finding>::new(), "at {base}");
@@ -116,22 +116,22 @@ fn a_batch_written_during_a_check_is_no_damage() {
     let end = file.len().unwrap();
     let batch = batch(at(34), 2).parts().concat();
     file.write_all_at(&[&batch[..70]], end).unwrap();
-    let mut looks = Vec::new();
-    let report = verify_all(&disk, Path::new(ROOT), &mut |look| {
-        looks.push(look);
+    let mut attempts = Vec::new();
+    let report = verify_all(&disk, Path::new(ROOT), &mut |attempt| {
+        attempts.push(attempt);
         file.write_all_at(&[&batch], end).unwrap();
         true
     });
     let report = report.unwrap();
     assert_eq!(
-        (looks, &report.partitions[0].summary.findings, &report.partitions[0].summary.notes),
+        (attempts, &report.partitions[0].summary.findings, &report.partitions[0].summary.notes),
         (vec![1], &vec![], &vec![])
     );
     disk.flip_bit(&log_file(30), 80, 1).unwrap();
-    let mut looks = 0;
-    let report = verify_all(&disk, Path::new(ROOT), &mut |look| {
-        looks = look;
-        look < 3
+    let mut attempts = 0;
+    let report = verify_all(&disk, Path::new(ROOT), &mut |attempt| {
+        attempts = attempt;
+        attempt < 3
     });
-    assert_eq!((looks, report.unwrap().partitions[0].summary.findings.len()), (3, 1));
+    assert_eq!((attempts, report.unwrap().partitions[0].summary.findings.len()), (3, 1));
 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock};
 use tidegate_types::producer_id::IDEMPOTENCY_KEY_IDS;
 use tidegate_types::topic_config::Durability;
 use tidegate_types::{
-    BatchBuilder, Encoding, LeaderEpoch, Limits, Moment, NodeId, Offset, PartitionIndex, ProducerStamp,
+    BatchBuilder, Encoding, LeaderEpoch, Limits, Moment, NodeId, Offset, PartitionIndex, ProducerSequence,
     RecordSetBuilder, SequencedBatch, Timestamp, TopicConfig, TopicId, TopicName, TopicPartition,
 };
 use uuid::Uuid;
@@ -49,13 +49,13 @@ fn batch(base: Offset, epoch: i32) -> SequencedBatch {
     }
     let mut builder = BatchBuilder::with_capacity(0);
     builder.push(&set.finish());
-    let stamp = match base.get() % 6 {
-        0 => Some(ProducerStamp { id: IDEMPOTENCY_KEY_IDS | base.to_i64(), epoch: 0, sequence: 7 }),
-        2 => Some(ProducerStamp { id: 5, epoch: 0, sequence: i32::try_from(base.get() / 3).unwrap() }),
+    let producer = match base.get() % 6 {
+        0 => Some(ProducerSequence { id: IDEMPOTENCY_KEY_IDS | base.to_i64(), epoch: 0, sequence: 7 }),
+        2 => Some(ProducerSequence { id: 5, epoch: 0, sequence: i32::try_from(base.get() / 3).unwrap() }),
         _ => None,
     };
-    let batch = match stamp {
-        Some(stamp) => builder.finish_for(stamp),
+    let batch = match producer {
+        Some(producer) => builder.finish_for(producer),
         None => builder.finish(),
     };
     batch.sequence(base, LeaderEpoch::new(epoch)).unwrap()

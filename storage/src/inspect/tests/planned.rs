@@ -2,7 +2,7 @@
 
 use super::super::partition::PartitionCheck;
 use super::super::repair_plan::plan;
-use super::super::segment::{Indexes, Jump, SegmentCheck, ValidPart};
+use super::super::segment::{Indexes, OffsetGap, SegmentCheck, ValidPart};
 use super::super::small_file::SmallFile;
 use super::*;
 use crate::segment::arrivals::Arrivals;
@@ -259,7 +259,7 @@ fn repairs_of_small_files_and_interrupted_writes_are_planned() {
         "compacted, and not noted",
         vec![
             SegmentCheck {
-                gap: Some(Jump { before: segment(0, 0).valid, reason: String::new() }),
+                gap: Some(OffsetGap { before: segment(0, 0).valid, reason: String::new() }),
                 has_gaps: true,
                 ..segment(0, 10)
             },

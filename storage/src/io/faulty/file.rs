@@ -18,7 +18,7 @@ pub(super) struct FaultyFile {
 impl File for FaultyFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         let mut state = self.disk.state();
-        state.look(Operation::Read)?;
+        state.check_failure(Operation::Read)?;
         let contents = state.contents(self.inode)?;
         let start = usize::try_from(position).map_err(io::Error::other)?.min(contents.now.len());
         let n = buf.len().min(contents.now.len() - start);

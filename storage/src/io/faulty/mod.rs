@@ -82,7 +82,7 @@ impl State {
     }
 
     /// An operation that changes nothing is not counted, but it may fail.
-    fn look(&mut self, operation: Operation) -> io::Result<()> {
+    fn check_failure(&mut self, operation: Operation) -> io::Result<()> {
         self.plan.failure_of(operation).map_or(Ok(()), |kind| Err(kind.into()))
     }
 

@@ -55,7 +55,7 @@ impl Io for Faulty {
 
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
         let mut state = self.state();
-        state.look(Operation::List)?;
+        state.check_failure(Operation::List)?;
         let directory = state.directory(path)?;
         let listed = |((_, name), node)| DirEntry { name, is_dir: matches!(node, Node::Directory(_)) };
         let mut entries: Vec<_> = state.entries_of(directory).into_iter().map(listed).collect();
@@ -107,7 +107,7 @@ impl Io for Faulty {
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         let mut state = self.state();
-        state.look(Operation::Open)?;
+        state.check_failure(Operation::Open)?;
         match state.node(path)? {
             Node::File(inode) => Ok(self.handle(inode)),
             Node::Directory(_) => Err(io::ErrorKind::IsADirectory.into()),

@@ -60,14 +60,14 @@ fn arrivals_survive_restarts() {
                     log.close().unwrap();
                 }
                 let disk = disk.after_crash(crash);
-                for look in ["after the start", "after the next one", "without the checkpoint", "after another one"] {
+                for stage in ["after the start", "after the next one", "without the checkpoint", "after another one"] {
                     let (log, both) = opened(&disk, &config);
                     assert!(
                         both.iter().all(|(came, known)| came == known),
-                        "{look} ({crash:?}, closed: {is_closed}): {both:?}"
+                        "{stage} ({crash:?}, closed: {is_closed}): {both:?}"
                     );
                     drop(log);
-                    if look == "after the next one" {
+                    if stage == "after the next one" {
                         lose_checkpoint(&disk);
                     }
                 }

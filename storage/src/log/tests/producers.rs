@@ -3,24 +3,24 @@
 
 use std::collections::BTreeMap;
 
-use tidegate_types::ProducerStamp;
+use tidegate_types::ProducerSequence;
 use tidegate_types::producer_id::IDEMPOTENCY_KEY_IDS;
 
 use super::*;
 use crate::{CompactionPolicy, CompactionRun, DuplicateCheck};
 
-fn key(n: u64) -> ProducerStamp {
-    ProducerStamp { id: IDEMPOTENCY_KEY_IDS | n.cast_signed(), epoch: 0, sequence: 7 }
+fn key(n: u64) -> ProducerSequence {
+    ProducerSequence { id: IDEMPOTENCY_KEY_IDS | n.cast_signed(), epoch: 0, sequence: 7 }
 }
 
 /// A batch with one record from this producer.
-fn sent(stamp: ProducerStamp, base: u64, record_key: &str) -> SequencedBatch {
+fn sent(producer: ProducerSequence, base: u64, record_key: &str) -> SequencedBatch {
     let mut set = RecordSetBuilder::with_capacity(&LIMITS, 0, 0);
     set.push(Timestamp::from_millis(0), Encoding::Text, Some(record_key.as_bytes()), Some(b"v"), [].into_iter())
         .unwrap();
     let mut builder = BatchBuilder::with_capacity(0);
     builder.push(&set.finish());
-    builder.finish_for(stamp).sequence(Offset::new(base).unwrap(), LeaderEpoch::ZERO).unwrap()
+    builder.finish_for(producer).sequence(Offset::new(base).unwrap(), LeaderEpoch::ZERO).unwrap()
 }
 
 /// A log of `keys` requests, each with its own idempotency key.
@@ -33,8 +33,8 @@ fn of_keys(disk: &Faulty, keys: u64) -> PartitionLog {
     log
 }
 
-fn check(log: &PartitionLog, stamp: ProducerStamp) -> DuplicateCheck {
-    log.producers().plan().check(stamp, 1)
+fn check(log: &PartitionLog, producer: ProducerSequence) -> DuplicateCheck {
+    log.producers().plan().check(producer, 1)
 }
 
 fn assert_all_known(disk: &Faulty, keys: u64, why: &str) {
@@ -157,12 +157,12 @@ fn requests_in_headers_arrive_at_the_start() {
     };
     let mut log = started(100);
     log.advance_producers(at(50_999), i64::MAX);
-    assert!(check(&log, key(0)) != DuplicateCheck::New && log.producers().keys().held_ms() == 1_000);
+    assert!(check(&log, key(0)) != DuplicateCheck::New && log.producers().keys().remembered_ms() == 1_000);
     log.advance_producers(at(51_000), i64::MAX);
     assert_eq!(check(&log, key(0)), DuplicateCheck::New);
     let mut log = started(3);
     log.advance_producers(at(50_400), i64::MAX);
-    assert_eq!((log.producers().counts(), log.producers().keys().held_ms()), ((0, 3), 400));
+    assert_eq!((log.producers().counts(), log.producers().keys().remembered_ms()), ((0, 3), 400));
 }
 
 /// Files for the producers of a longer log are not used after the log was cut and has grown again.
@@ -191,10 +191,10 @@ fn producers_of_cut_records_are_forgotten() {
 fn the_snapshot_has_compacted_producers() {
     let disk = Faulty::new();
     let mut log = of_keys(&disk, 0);
-    let meter = |sequence| ProducerStamp { id: 7, epoch: 0, sequence };
+    let meter = |sequence| ProducerSequence { id: 7, epoch: 0, sequence };
     for (n, record_key) in (0..).zip(["a", "b", "c", "d", "b", "c"]) {
-        let stamp = if n < 2 { meter(n) } else { key(u64::from(n.unsigned_abs())) };
-        log.append(&[sent(stamp, u64::from(n.unsigned_abs()), record_key)]).unwrap();
+        let producer = if n < 2 { meter(n) } else { key(u64::from(n.unsigned_abs())) };
+        log.append(&[sent(producer, u64::from(n.unsigned_abs()), record_key)]).unwrap();
     }
     while log.shared.segments.load().len() < 3 {
         log.append(&[sent(key(log.log_end().get()), log.log_end().get(), "d")]).unwrap();

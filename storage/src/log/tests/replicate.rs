@@ -80,7 +80,7 @@ fn a_failed_truncation_is_finished_by_the_repair() {
             Err(_) => {
                 poisoned += 1;
                 assert!(matches!(log.append(&[batch(log.log_end(), 1, 10)]), Err(Error::Poisoned { .. })));
-                log.mend(Moment::default()).unwrap();
+                log.repair(Moment::default()).unwrap();
                 assert_eq!(log.log_end(), to, "step {step}");
             }
             Ok(()) => assert_eq!(log.log_end(), to, "step {step}"),

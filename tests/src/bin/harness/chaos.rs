@@ -42,7 +42,7 @@ pub(crate) async fn run() -> anyhow::Result<bool> {
         }
         let account = chaos::run(work, config).await.with_context(|| format!("{work} seed={}", config.seed))?;
         println!("{account}");
-        if account.verdict.is_err() {
+        if account.outcome.is_err() {
             return Ok(false);
         }
     }

@@ -31,5 +31,5 @@ pub(crate) async fn run() -> anyhow::Result<bool> {
     };
     let account = churn::run(config).await?;
     println!("{account}");
-    Ok(account.verdict.is_ok())
+    Ok(account.outcome.is_ok())
 }

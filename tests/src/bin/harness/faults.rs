@@ -162,7 +162,7 @@ fn scale(topics: usize) -> anyhow::Result<()> {
     std::thread::sleep(IDLE);
     let memory = [1, 2, 3].into_iter().map(|node| resident_mib(nodes.pid(node))).collect::<anyhow::Result<Vec<_>>>()?;
     let load = (cpu(&nodes)? - before) / 3.0 / IDLE.as_secs_f64();
-    let quorum = at.look(1, "/v1/cluster/quorum").context("no quorum")?;
+    let quorum = at.probe(1, "/v1/cluster/quorum").context("no quorum")?;
     println!(
         "memory {memory:?} MiB; idle {:.1} % of a core for each node; snapshot {} bytes; term {}",
         100.0 * load,
@@ -187,7 +187,7 @@ fn scale(topics: usize) -> anyhow::Result<()> {
         let begun = Instant::now();
         nodes.start_all()?;
         let back = begun.elapsed();
-        let term = at.look(other, "/v1/cluster/quorum").unwrap_or_default()["term"].clone();
+        let term = at.probe(other, "/v1/cluster/quorum").unwrap_or_default()["term"].clone();
         println!(
             "controller killed: new controller {controller:.2?}, new leaders {leaders:.2?}, last topic written {written:.2?}; back in sync after {back:.2?}; term {term}"
         );

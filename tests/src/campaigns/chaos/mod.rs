@@ -71,7 +71,7 @@ pub struct Account {
     /// The duration of the client's work.
     pub took: Duration,
     /// The result of the comparison.
-    pub verdict: Result<Summary, Contradiction>,
+    pub outcome: Result<Summary, Contradiction>,
     /// The node's files, if they were kept.
     pub kept: Option<PathBuf>,
 }
@@ -83,7 +83,7 @@ impl fmt::Display for Account {
         for (name, count) in &self.client {
             write!(f, " {name}={count}")?;
         }
-        match &self.verdict {
+        match &self.outcome {
             Ok(summary) => write!(
                 f,
                 " | EXACTLY ONCE: records={} acknowledged={} without_place={}",
@@ -111,7 +111,7 @@ pub async fn run(work: Work, config: RunConfig) -> anyhow::Result<Account> {
     let deaths = scene.deaths();
     // The records are read after a last kill and its recovery.
     scene.restart_without_clients().await?;
-    let verdict = match responses.ledger {
+    let outcome = match responses.ledger {
         Ok(ledger) => match ledger::read(&scene.node()?.url(), TOPIC).await {
             Ok(log) => ledger.check(&log),
             Err(error) => Err(Contradiction(format!("the topic cannot be read: {error:#}"))),
@@ -119,12 +119,12 @@ pub async fn run(work: Work, config: RunConfig) -> anyhow::Result<Account> {
         Err(contradiction) => Err(contradiction),
     };
     let data = scene.finish().await?;
-    let verdict = match verdict {
+    let outcome = match outcome {
         Ok(summary) => second_opinion(data.path()).await?.map(|()| summary),
         contradiction => contradiction,
     };
-    let kept = (verdict.is_err() && config.keeps_files).then(|| data.keep());
-    Ok(Account { work, seed: config.seed, client: responses.counts, network, deaths, took, verdict, kept })
+    let kept = (outcome.is_err() && config.keeps_files).then(|| data.keep());
+    Ok(Account { work, seed: config.seed, client: responses.counts, network, deaths, took, outcome, kept })
 }
 
 fn make_topic(scene: &Scene) -> anyhow::Result<()> {

@@ -41,7 +41,7 @@ const GROUP: &str = "churn";
 /// The time between two records of a partition.
 const RECORD_EVERY: Duration = Duration::from_millis(25);
 /// The time between two looks at the group.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_EVERY: Duration = Duration::from_millis(50);
 /// How long a client waits for an answer. Polls wait for 300 ms at most.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -81,7 +81,7 @@ pub struct ChurnAccount {
     pub settled_after: Duration,
     pub network: Counts,
     pub deaths: Deaths,
-    pub verdict: Result<(), Contradiction>,
+    pub outcome: Result<(), Contradiction>,
 }
 
 impl fmt::Display for ChurnAccount {
@@ -91,7 +91,7 @@ impl fmt::Display for ChurnAccount {
         write!(f, "kills={} stops={} | memberships={} ", self.deaths.kills, self.deaths.stops, self.memberships)?;
         write!(f, "records={} answers={:?} longest_gap={:?} ", self.records, self.answers, self.longest_gap)?;
         write!(f, "settled_after={:?} | ", self.settled_after)?;
-        match &self.verdict {
+        match &self.outcome {
             Ok(()) => write!(f, "ONE OWNER, NOTHING SKIPPED"),
             Err(contradiction) => write!(f, "CONTRADICTION: {contradiction}"),
         }
@@ -147,7 +147,7 @@ pub async fn run(config: ChurnConfig) -> anyhow::Result<ChurnAccount> {
     let ends: BTreeMap<u32, u64> = positions(&group["partitions"], "latest_offset")?.into_iter().collect();
     let history = std::mem::take(&mut *shared.history.lock());
     let answers = std::mem::take(&mut *shared.answers.lock());
-    let verdict = match settled {
+    let outcome = match settled {
         Err(_) => Err(Contradiction(format!("the group does not settle: {group}"))),
         Ok(ended) => {
             ended?;
@@ -169,7 +169,7 @@ pub async fn run(config: ChurnConfig) -> anyhow::Result<ChurnAccount> {
         settled_after,
         network,
         deaths,
-        verdict,
+        outcome,
     })
 }
 
@@ -192,7 +192,7 @@ async fn produce(shared: Shared, partitions: u32) -> anyhow::Result<()> {
 /// Looks at the committed offsets all the time.
 async fn observe(shared: Shared) -> anyhow::Result<()> {
     let mut phase = shared.phase.clone();
-    while timeout(LOOK_EVERY, phase.wait_for(|phase| *phase == Phase::End)).await.is_err() {
+    while timeout(POLL_EVERY, phase.wait_for(|phase| *phase == Phase::End)).await.is_err() {
         let reply = shared.call(Method::GET, &format!("/v1/groups/{GROUP}"), None).await;
         if !reply.status.is_success() {
             // No member has joined yet.
@@ -214,14 +214,14 @@ async fn settle(shared: &Shared, config: ChurnConfig) -> anyhow::Result<()> {
     loop {
         let group = shared.call(Method::GET, &format!("/v1/groups/{GROUP}"), None).await.body;
         let members = group["members"].as_array().context("no members")?;
-        let shares: BTreeSet<usize> =
+        let per_member: BTreeSet<usize> =
             members.iter().filter_map(|member| Some(member["assignment"].as_array()?.len())).collect();
-        let is_even = shares.last().zip(shares.first()).is_some_and(|(most, least)| most - least <= 1);
+        let is_even = per_member.last().zip(per_member.first()).is_some_and(|(most, least)| most - least <= 1);
         let owned: usize = members.iter().filter_map(|member| Some(member["assignment"].as_array()?.len())).sum();
         let is_whole = members.len() == config.members && owned == config.partitions as usize;
         if is_even && is_whole && group["state"] == "stable" && group["lag_records"] == 0 {
             return Ok(());
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_EVERY).await;
     }
 }

@@ -122,7 +122,7 @@ impl Drop for Load {
 
 /// The leader of a partition, as `node` knows it.
 pub fn leader(at: Addresses, node: u8, topic: &str, partition: u64) -> Option<u8> {
-    let topic = at.look(node, &format!("/v1/topics/{topic}"))?;
+    let topic = at.probe(node, &format!("/v1/topics/{topic}"))?;
     u8::try_from(topic["partitions"][usize::try_from(partition).ok()?]["leader"].as_u64()?).ok()
 }
 
@@ -134,7 +134,7 @@ pub fn read(nodes: &Nodes, node: u8, topic: &str, partition: u64) -> anyhow::Res
         let target = format!("/v1/topics/{topic}/partitions/{partition}/records?offset={next}");
         let has_news = |page: &Value| page["caught_up"] == true || page["next_offset"] != next;
         let page = nodes
-            .until(&target, || nodes.at.look(leader(nodes.at, node, topic, partition)?, &target).filter(has_news))?;
+            .until(&target, || nodes.at.probe(leader(nodes.at, node, topic, partition)?, &target).filter(has_news))?;
         let records = page["records"].as_array().context("no records")?;
         all.extend(
             records.iter().map(|record| (record["offset"].as_u64().unwrap_or(u64::MAX), record["value"].clone())),
@@ -172,7 +172,7 @@ fn write(at: Addresses, node: u8, number: u64, told: &Mutex<Told>) -> Option<()>
 }
 
 fn watch(at: Addresses, node: u8, _: u64, told: &Mutex<Told>) -> Option<()> {
-    let seen = at.look(node, "/v1/cluster/quorum")?;
+    let seen = at.probe(node, "/v1/cluster/quorum")?;
     let term = seen["term"].as_u64()?;
     let version = seen["metadata_version"].as_u64()?;
     let mut told = told.lock();

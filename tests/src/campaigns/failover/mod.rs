@@ -77,7 +77,7 @@ fn round(nodes: &mut Nodes, fault: Fault, step: u8, rounds: &mut Rounds) -> anyh
             .map(|node| http::metric(at.client(*node), "tidegate_raft_votes_granted_total"))
             .sum::<Result<f64, _>>()
     };
-    let term = |nodes: &Nodes| nodes.until("a term", || at.look(others[0], "/v1/cluster/quorum")?["term"].as_u64());
+    let term = |nodes: &Nodes| nodes.until("a term", || at.probe(others[0], "/v1/cluster/quorum")?["term"].as_u64());
     let votes_before = votes()?;
     let term_before = term(nodes)?;
     let begun = Instant::now();
@@ -88,7 +88,7 @@ fn round(nodes: &mut Nodes, fault: Fault, step: u8, rounds: &mut Rounds) -> anyh
     }
     if step == 0 {
         let is_controller =
-            |node: &u8| at.look(*node, "/v1/cluster").is_some_and(|cluster| cluster["controller"] == *node);
+            |node: &u8| at.probe(*node, "/v1/cluster").is_some_and(|cluster| cluster["controller"] == *node);
         nodes.until("another node is the controller", || others.into_iter().find(is_controller))?;
         rounds.controller.push(begun.elapsed());
     }

@@ -378,7 +378,7 @@ impl<C: Load> Scene<C> {
         let mut from = "at=earliest".to_owned();
         let mut end = None;
         loop {
-            let page = self.nodes.at.look(node, &format!("/v1/topics/{TABLE}/partitions/0/records?{from}"))?;
+            let page = self.nodes.at.probe(node, &format!("/v1/topics/{TABLE}/partitions/0/records?{from}"))?;
             for record in page["records"].as_array()? {
                 table.insert(record["key"].as_str()?.to_owned(), record["value"].clone());
             }

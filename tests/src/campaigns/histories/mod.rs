@@ -6,7 +6,7 @@
 //! | `plan`, `events` | the settings of a run; the faults |
 //! | `clients` | plain writers and readers |
 //! | `producer` | the client's producer behind bad networks |
-//! | `witness` | the age of answers |
+//! | `probe` | the age of answers |
 //! | `check` | the anomalies |
 //! | `account` | the tables |
 //! | [`transactions`] | the same faults with transactions, and their anomalies |
@@ -17,10 +17,10 @@ mod check;
 mod clients;
 mod events;
 mod plan;
+mod probe;
 mod producer;
 pub mod queues;
 pub mod transactions;
-mod witness;
 
 use std::fs;
 use std::io::{BufWriter, Write as _};
@@ -37,8 +37,8 @@ use self::clients::{Clients, PARTITIONS, PRODUCER, READERS};
 pub use self::events::Event;
 use self::events::TOPIC;
 pub use self::plan::Plan;
+use self::probe::{StaleReadProbe, USER};
 use self::producer::Proxied;
-use self::witness::{USER, Witness};
 use super::failover::load;
 use crate::nodes::Nodes;
 
@@ -51,7 +51,7 @@ pub fn run(plan: &Plan) -> anyhow::Result<Account> {
     let mut nodes = Nodes::new(plan.nodes)?;
     let mut proxied = Proxied::new(&mut nodes, plan.seed)?;
     let mut scene = plan.start(nodes, |at| Clients::new(at, plan.nodes))?;
-    let witness = Witness::start(&scene.clients, plan.seed);
+    let probe = StaleReadProbe::start(&scene.clients, plan.seed);
     create_topics(&scene)?;
 
     let writers = scene.clients.start(plan.seed);
@@ -62,7 +62,7 @@ pub fn run(plan: &Plan) -> anyhow::Result<Account> {
     scene.clients.is_writing.store(false, Ordering::Relaxed);
     writers.into_iter().for_each(|writer| _ = writer.join());
     let finished = finish(&scene, &proxied, &mut account);
-    account.checked_answers = witness.checked.load(Ordering::Relaxed);
+    account.checked_answers = probe.checked.load(Ordering::Relaxed);
     scene.clients.is_reading.store(false, Ordering::Relaxed);
     match suffered.and(finished) {
         Ok(()) if plan.keeps_files => {

@@ -39,18 +39,18 @@ fn fill(nodes: &Nodes, topic: &str, mut records: impl Iterator<Item = Value>) ->
 
 /// The figures of a queue; `null` if the node has none now.
 fn status(nodes: &Nodes, node: u8, queue: &str) -> Value {
-    nodes.at.look(node, &format!("/v1/queues/{queue}")).map(|mut queue| queue["status"].take()).unwrap_or_default()
+    nodes.at.probe(node, &format!("/v1/queues/{queue}")).map(|mut queue| queue["status"].take()).unwrap_or_default()
 }
 
 /// Waits until the figures of a queue are as meant, for as long as they change.
 fn until(nodes: &Nodes, queue: &str, is_meant: impl Fn(&Value) -> bool) -> anyhow::Result<Value> {
     let mut last = Value::Null;
     loop {
-        let figures = |status: &Value| json!([status["totals"], status["unread"], status["timed"], status["dead"]]);
+        let counters = |status: &Value| json!([status["totals"], status["unread"], status["delayed"], status["dead"]]);
         last = nodes.until(&format!("the queue {queue} goes on after {last}"), || {
             std::thread::sleep(std::time::Duration::from_millis(50));
             Some(status(nodes, 1, queue))
-                .filter(|now| now.is_object() && (is_meant(now) || figures(now) != figures(&last)))
+                .filter(|now| now.is_object() && (is_meant(now) || counters(now) != counters(&last)))
         })?;
         if is_meant(&last) {
             return Ok(last);

@@ -88,7 +88,7 @@ pub fn stuck(behind: u64) -> anyhow::Result<String> {
     let time = begun.elapsed();
     let status = until(&nodes, "q", is_done)?;
     ensure!(
-        got.iter().all(|got| got.value > behind) && status["waiting"] == behind,
+        got.iter().all(|got| got.value > behind) && status["blocked"] == behind,
         "the stuck key has moved: {status}"
     );
     Ok(format!(

@@ -18,8 +18,8 @@ fn batch(values: &[&[u8]], encoding: Encoding, codec: Codec) -> Vec<u8> {
     }
     let mut builder = BatchBuilder::with_capacity(256);
     builder.push(&set.finish());
-    let packed = builder.finish().recompress(codec, usize::MAX).unwrap();
-    packed.sequence(Offset::ZERO, LeaderEpoch::ZERO).unwrap().parts().concat()
+    let compressed = builder.finish().recompress(codec, usize::MAX).unwrap();
+    compressed.sequence(Offset::ZERO, LeaderEpoch::ZERO).unwrap().parts().concat()
 }
 
 fn good() -> Vec<u8> {

@@ -51,7 +51,7 @@ fn lengths() -> Vec<Row> {
         row("two lengths", stated("25").header("content-length", "24"), 400, "-"),
         row("a length too short", stated("10"), 400, "malformed-body"),
         row("chunks that are none", chunked("zz\r\n"), 400, "malformed-body"),
-        row("a head over 32 KiB", long_header, 431, "head-too-large"),
+        row("a head over 32 KiB", long_header, 431, "headers-too-large"),
         row("a target over 32 KiB", long_target, 414, "uri-too-long"),
     ]
 }

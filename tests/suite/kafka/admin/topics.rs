@@ -89,7 +89,7 @@ fn each_topic_has_its_own_result() {
 
 /// A name with `__` is a name like any other. A user without rights learns no name from an id.
 #[test]
-fn topics_need_rights() {
+fn topics_need_permissions() {
     let (node, mut admin) = start();
     let mut ann = user(&node, &["allow create topic __debezium*"]);
     let own = "__debezium-heartbeat.shop";

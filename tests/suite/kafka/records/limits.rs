@@ -13,7 +13,7 @@ use super::*;
 use crate::kafka::offsets::{self, named};
 
 const IN_FLIGHT: &str = "tidegate_in_flight_bytes";
-const SMALL_POOL: [&str; 4] = ["--set", "limit.in.flight.bytes=1200000", "--set", "limit.body.bytes=1200000"];
+const SMALL_LIMIT: [&str; 4] = ["--set", "limit.in.flight.bytes=1200000", "--set", "limit.body.bytes=1200000"];
 
 /// A node without accounts, whose metrics need no credential.
 fn open_node(arguments: &[&str]) -> (tempfile::TempDir, Process, Client) {
@@ -57,7 +57,7 @@ fn a_response_counts_until_it_is_read() {
 /// leave.
 #[test]
 fn a_large_response_waits_for_memory() {
-    let (_data, node, mut client) = open_node(&SMALL_POOL);
+    let (_data, node, mut client) = open_node(&SMALL_LIMIT);
     let caller = Caller::anonymous(node.address());
     for topic in 0..500 {
         caller.must("PUT", &format!("/v1/topics/{topic:0>240}"), &json!({"partitions": 1})).unwrap();
@@ -83,7 +83,7 @@ fn a_large_response_waits_for_memory() {
 /// The beginnings of the frames alone are more than the memory for frames.
 #[test]
 fn producers_that_exceed_the_memory_all_complete() {
-    let (_data, node, _) = open_node(&SMALL_POOL);
+    let (_data, node, _) = open_node(&SMALL_LIMIT);
     let mut encoder = Client::over(Cursor::new(Vec::new()));
     encoder.send(12, &producing([(0, medium_batch())])).unwrap();
     let (beginning, rest) = encoder.stream.get_ref().split_at(50_000);
@@ -122,7 +122,7 @@ fn a_request_may_be_as_large_as_kafka_allows() {
 
 #[test]
 fn a_frame_that_never_gets_memory_is_refused_at_once() {
-    let (_data, node, mut client) = open_node(&SMALL_POOL);
+    let (_data, node, mut client) = open_node(&SMALL_LIMIT);
     assert_eq!(produce(&mut client, 0, keyed(&[&"k".repeat(590_000)])), Ok(0));
 
     let _ = client.send(12, &producing([(0, large_batch())]));
@@ -238,7 +238,7 @@ fn frames_that_stall_keep_only_the_bytes_that_have_arrived() {
 #[test]
 fn joins_that_wait_for_their_group_leave_the_memory_to_others() {
     let (_data, node, mut client) =
-        open_node(&[&SMALL_POOL[..], &["--set", "group.initial.rebalance.delay.ms=0"]].concat());
+        open_node(&[&SMALL_LIMIT[..], &["--set", "group.initial.rebalance.delay.ms=0"]].concat());
     let protocol = JoinGroupRequestProtocol::default().with_name("p".into()).with_metadata(vec![0; 390_000].into());
     let join = JoinGroupRequest::default()
         .with_group_id(named("g"))
@@ -260,7 +260,7 @@ fn joins_that_wait_for_their_group_leave_the_memory_to_others() {
 /// Only one of the long polls fits in the memory for decoded requests.
 #[test]
 fn a_heartbeat_does_not_queue_behind_large_requests() {
-    let (_data, node, mut client) = open_node(&SMALL_POOL);
+    let (_data, node, mut client) = open_node(&SMALL_LIMIT);
     let forgotten = ForgottenTopic::default().with_topic(named("u")).with_partitions(Vec::from_iter(0..1_500));
     let poll =
         fetching(&[(0, 0)]).with_min_bytes(1).with_max_wait_ms(55_000).with_forgotten_topics_data(vec![forgotten]);

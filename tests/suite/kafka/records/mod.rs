@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 use tidegate_tests::guarded::Guarded;
 use tidegate_tests::kafka::Client;
 use tidegate_types::{
-    BatchBuilder, Encoding, Limits, ProducerStamp, RecordBatch, RecordSetBuilder, StoredBatches, Timestamp,
+    BatchBuilder, Encoding, Limits, ProducerSequence, RecordBatch, RecordSetBuilder, StoredBatches, Timestamp,
 };
 
 /// The result for one partition, or its error code.
@@ -67,7 +67,7 @@ fn keyed(keys: &[&str]) -> Bytes {
 }
 
 fn numbered(id: i64, epoch: i16, sequence: i32) -> Bytes {
-    batch_of(&[(None, 1)]).with_producer(ProducerStamp { id, epoch, sequence }).into_bytes()
+    batch_of(&[(None, 1)]).with_producer(ProducerSequence { id, epoch, sequence }).into_bytes()
 }
 
 fn producer_id(client: &mut Client) -> i64 {
@@ -148,18 +148,18 @@ fn delete(client: &mut Client, version: i16, before: i64) -> Outcome<i64> {
 }
 
 #[test]
-fn each_request_needs_its_right() {
+fn each_request_needs_its_permission() {
     let (node, _) = start(&[], &json!({}));
-    for (right, topic, allowed) in [
+    for (permission, topic, allowed) in [
         ("all", "other", [false; 5]),
         ("describe", "t", [false, false, false, true, true]),
         ("write", "t", [true, false, false, true, true]),
         ("read", "t", [false, true, false, true, true]),
         ("delete", "t", [false, false, true, true, true]),
     ] {
-        let user = node.admin.user(right, &[&format!("allow {right} topic {topic}")]).unwrap();
+        let user = node.admin.user(permission, &[&format!("allow {permission} topic {topic}")]).unwrap();
         let client = &mut Client::connect(node.process.kafka_address()).unwrap();
-        client.login(right, &user.token).unwrap();
+        client.login(permission, &user.token).unwrap();
 
         let errors = [
             produce(client, 0, keyed(&["a"])).err(),
@@ -168,6 +168,6 @@ fn each_request_needs_its_right() {
             list(client, 10, &listing(-1)).err(),
             epoch_end(client, 4, 0).err(),
         ];
-        assert_eq!(errors, allowed.map(|is_allowed| (!is_allowed).then_some(29)), "{right}");
+        assert_eq!(errors, allowed.map(|is_allowed| (!is_allowed).then_some(29)), "{permission}");
     }
 }

@@ -90,7 +90,7 @@ fn a_consumer_goes_on_after_a_restore() {
 
 /// A consumer checks its position only when the epoch rises. Otherwise it would skip the first record.
 #[test]
-fn a_consumer_begins_anew_in_a_topic_with_an_old_name() {
+fn a_consumer_starts_over_in_a_topic_with_an_old_name() {
     let (node, mut client) = start(&[], &json!({}));
     for _ in 0..2 {
         produce(&mut client, 0, keyed(&["old"])).unwrap();

@@ -8,7 +8,7 @@ use tidegate_api::error::ApiError;
 use tidegate_api::request::{Json, NoParameters, NodePath, Query};
 use tidegate_api::response::json::JsonBody;
 use tidegate_api::state::ApiState;
-use tidegate_cluster::controller::MemberChange;
+use tidegate_cluster::membership::controller::MemberChange;
 use tidegate_types::NodeId;
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;

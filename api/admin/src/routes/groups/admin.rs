@@ -53,7 +53,7 @@ struct GroupItem {
     "group_id": "billing", "state": "stable", "epoch": 3, "lag_records": 12, "lag_seconds": 1.5,
     "members": [{
         "member_id": "reader-1", "member_epoch": 3, "client_id": "", "assignor": "cooperative-sticky",
-        "assignment": [{"topic": "orders", "partition": 0}], "revoking": [], "held": false
+        "assignment": [{"topic": "orders", "partition": 0}], "revoking": [], "away": false
     }],
     "partitions": [
         {"topic": "orders", "partition": 0, "next_offset": 1042, "latest_offset": 1054, "lag_records": 12, "lag_seconds": 1.5,
@@ -86,7 +86,7 @@ struct GroupDetail {
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
     "member_id": "reader-1", "member_epoch": 3, "client_id": "", "assignor": "cooperative-sticky",
-    "assignment": [{"topic": "orders", "partition": 0}], "revoking": [], "held": false
+    "assignment": [{"topic": "orders", "partition": 0}], "revoking": [], "away": false
 }))]
 struct GroupMemberItem {
     /// The member's name.
@@ -110,7 +110,7 @@ struct GroupMemberItem {
     #[serde(skip_serializing_if = "Option::is_none")]
     instance_id: Option<String>,
     /// Whether the member has left, and its partitions are kept for it.
-    held: bool,
+    away: bool,
 }
 
 /// How far a group is in a partition.
@@ -262,7 +262,7 @@ impl From<&MemberDescription> for GroupMemberItem {
             assignment: member.assignment.iter().map(PartitionName::from).collect(),
             revoking: member.revoking.iter().map(PartitionName::from).collect(),
             instance_id: member.subscription.instance_id.clone(),
-            held: member.is_held,
+            away: member.is_away,
         }
     }
 }

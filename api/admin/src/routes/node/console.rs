@@ -37,7 +37,7 @@ pub(crate) fn pages() -> Router<ApiState> {
 async fn serve(state: ApiState, uri: Uri, headers: HeaderMap) -> Result<Response, ApiError> {
     let path = uri.path().strip_prefix("/console/").unwrap_or_default();
     let name = if path.starts_with("assets/") { path } else { "index.html" };
-    let packed = file(&state, name)?;
+    let compressed = file(&state, name)?;
     if name != path || name == "index.html" {
         let base = format!(r#"<base href="./{}""#, "../".repeat(path.matches('/').count()));
         let policy = policy(&state);
@@ -46,7 +46,7 @@ async fn serve(state: ApiState, uri: Uri, headers: HeaderMap) -> Result<Response
             (CACHE_CONTROL, "no-cache"),
             (CONTENT_SECURITY_POLICY, &policy),
         ];
-        return Ok((head, String::from_utf8_lossy(&unpack(packed)?).replacen(BASE, &base, 1)).into_response());
+        return Ok((head, String::from_utf8_lossy(&decompress(compressed)?).replacen(BASE, &base, 1)).into_response());
     }
     let content_type =
         CONTENT_TYPES.iter().find(|(ending, _)| name.ends_with(ending)).map_or("application/octet-stream", |it| it.1);
@@ -56,7 +56,7 @@ async fn serve(state: ApiState, uri: Uri, headers: HeaderMap) -> Result<Response
         (CACHE_CONTROL, "public, max-age=31536000, immutable"),
         (VARY, ACCEPT_ENCODING.as_str()),
     ];
-    respond(head, packed, &headers)
+    respond(head, compressed, &headers)
 }
 
 /// The page may also call the identity providers at which people sign in.
@@ -83,19 +83,19 @@ fn file(state: &ApiState, name: &str) -> Result<&'static [u8], ApiError> {
     } else {
         "there is no such file"
     };
-    let found = files.iter().find_map(|&(own, packed)| (own == name).then_some(packed));
+    let found = files.iter().find_map(|&(own, compressed)| (own == name).then_some(compressed));
     found.ok_or_else(|| ApiError::new(ErrorCode::RouteNotFound, detail))
 }
 
-fn respond(head: impl IntoResponseParts, packed: &'static [u8], request: &HeaderMap) -> Result<Response, ApiError> {
+fn respond(head: impl IntoResponseParts, compressed: &'static [u8], request: &HeaderMap) -> Result<Response, ApiError> {
     if accepts_coding(request, ContentCoding::Gzip) {
-        return Ok((head, [(CONTENT_ENCODING, "gzip")], packed).into_response());
+        return Ok((head, [(CONTENT_ENCODING, "gzip")], compressed).into_response());
     }
-    Ok((head, unpack(packed)?).into_response())
+    Ok((head, decompress(compressed)?).into_response())
 }
 
-fn unpack(packed: &[u8]) -> Result<Vec<u8>, ApiError> {
+fn decompress(compressed: &[u8]) -> Result<Vec<u8>, ApiError> {
     let mut plain = Vec::new();
-    GzDecoder::new(packed).read_to_end(&mut plain).map_err(|error| ApiError::fault(ErrorCode::Internal, error))?;
+    GzDecoder::new(compressed).read_to_end(&mut plain).map_err(|error| ApiError::fault(ErrorCode::Internal, error))?;
     Ok(plain)
 }

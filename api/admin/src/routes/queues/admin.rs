@@ -78,7 +78,7 @@ async fn list_queues(state: ApiState, Query(query): Query<ListQueuesQuery>) -> R
     let next_page_token = end_page(&mut names, limit, ToString::to_string);
 
     let queues = gateway.list_queues(|queue| names.binary_search(&&queue.name).is_ok()).await;
-    let items = queues.into_iter().map(|it| QueueDetail::new(gateway, &it.queue, it.figures)).collect();
+    let items = queues.into_iter().map(|it| QueueDetail::new(gateway, &it.queue, it.stats)).collect();
     Ok(JsonBody(QueuePage { items, next_page_token }).into_response())
 }
 

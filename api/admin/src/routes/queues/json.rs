@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use tidegate_api::error::ApiError;
 use tidegate_api::push::origin_of;
 use tidegate_cluster::PushAttempt;
-use tidegate_cluster::{Gateway, PeekedRecord, Principal, QueueChange, QueueDescription, QueueFigures, QueueStart};
+use tidegate_cluster::{Gateway, PeekedRecord, Principal, QueueChange, QueueDescription, QueueStart, QueueStats};
 use tidegate_model::queues::{End, OnExpiry, Order, Push, PushFormat, QueueDefinition, QueueSettings};
 use tidegate_model::security::{Operation, Resource};
 use tidegate_types::{Timestamp, TopicName};
@@ -269,7 +269,7 @@ struct QueuePush {
 /// How far a queue is. It is absent after a change, and in a list if the coordinator has not answered.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
-    "unread": 0, "ready": 12, "waiting": 40, "timed": 2, "leased": 8, "dying": 0, "dead": 1,
+    "unread": 0, "ready": 12, "blocked": 40, "delayed": 2, "leased": 8, "dead_lettering": 0, "dead": 1,
     "totals": {"acknowledged": 5120, "dead": 1, "expired": 0, "compacted": 0, "lost": 0, "skipped": 0},
     "oldest_ready_seconds": 1.5, "waiting_workers": 0, "share_consumers": 0, "stalls": []
 }))]
@@ -282,16 +282,16 @@ struct QueueStatus {
     ready: usize,
     /// The records behind another one of their key.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
-    waiting: usize,
+    blocked: usize,
     /// The records that wait for their due time or their backoff.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
-    timed: usize,
+    delayed: usize,
     /// The records that workers have.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     leased: usize,
     /// The records whose dead letters are being written.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
-    dying: usize,
+    dead_lettering: usize,
     /// The dead letters that are neither redriven nor discarded.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     dead: u64,
@@ -354,7 +354,7 @@ struct QueueStall {
 
 /// A key with open records, and the first of them.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({"topic": "orders", "key": "u1", "records": 40, "state": "timed", "failures": 3, "error": "busy"}))]
+#[schema(example = json!({"topic": "orders", "key": "u1", "records": 40, "state": "delayed", "failures": 3, "error": "busy"}))]
 struct QueueKey {
     /// The topic.
     topic: String,
@@ -419,7 +419,7 @@ impl From<PushAttempt> for PushResult {
 
 impl QueueDetail {
     /// A queue as this caller may see it.
-    pub(super) fn new(caller: &Gateway, queue: &QueueDefinition, figures: Option<QueueFigures>) -> Self {
+    pub(super) fn new(caller: &Gateway, queue: &QueueDefinition, stats: Option<QueueStats>) -> Self {
         let QueueSettings { topics, filter, lease_ms, dead_letter_topic, rules, push } = queue.settings.clone();
         let sees_configs = caller.may(Operation::DescribeConfigs, Resource::group(queue.name.as_str()));
         let push = push.map(|Push { url, concurrency, max_records, timeout_ms, format }| {
@@ -447,12 +447,12 @@ impl QueueDetail {
             created_at: queue.created_at.millis(),
             runs_as: queue.runs_as.as_ref().filter(|_| sees_configs).map(|it| it.credential.principal.to_string()),
             credential_ended: caller.has_credential_ended(queue),
-            status: figures.map(QueueStatus::from),
+            status: stats.map(QueueStatus::from),
         }
     }
 
     pub(super) fn described(caller: &Gateway, description: QueueDescription) -> Self {
-        let QueueDescription { queue, figures, longest_keys, push, .. } = description;
+        let QueueDescription { queue, stats, longest_keys, push, .. } = description;
         let push = push.map(|push| QueuePushStatus {
             breaker_open: push.is_breaker_open,
             window: push.window,
@@ -460,21 +460,21 @@ impl QueueDetail {
         });
         let longest_keys =
             Some(longest_keys.into_iter().map(|(first, records)| QueueKey::of(first, records)).collect());
-        Self { status: Some(QueueStatus { longest_keys, push, ..figures.into() }), ..Self::new(caller, &queue, None) }
+        Self { status: Some(QueueStatus { longest_keys, push, ..stats.into() }), ..Self::new(caller, &queue, None) }
     }
 }
 
-impl From<QueueFigures> for QueueStatus {
-    fn from(figures: QueueFigures) -> Self {
-        let QueueFigures { counts, unread, dead, totals, oldest_ready, waiting_workers, members, stalls } = figures;
+impl From<QueueStats> for QueueStatus {
+    fn from(stats: QueueStats) -> Self {
+        let QueueStats { counts, unread, dead, totals, oldest_ready, waiting_workers, members, stalls } = stats;
         let total = |end| totals.get(&end).copied().unwrap_or(0);
         Self {
             unread,
             ready: counts.ready,
-            waiting: counts.waiting,
-            timed: counts.timed,
+            blocked: counts.blocked,
+            delayed: counts.delayed,
             leased: counts.leased,
-            dying: counts.dying,
+            dead_lettering: counts.dead_lettering,
             dead,
             totals: QueueTotals {
                 acknowledged: total(End::Acknowledged),

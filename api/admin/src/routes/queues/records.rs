@@ -30,13 +30,13 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[serde(rename_all = "snake_case")]
 enum StateName {
     Ready,
-    Waiting,
-    Timed,
+    Blocked,
+    Delayed,
     Leased,
-    Dying,
+    DeadLettering,
     Dead,
 }
 
@@ -46,7 +46,7 @@ enum StateName {
 struct PeekQuery {
     /// Only records in this state; without `key`, by default `ready`. `dead` are the dead letters that are neither
     /// redriven nor discarded.
-    #[param(value_type = Option<String>, nullable = false, pattern = "^(ready|waiting|timed|leased|dying|dead)$")]
+    #[param(value_type = Option<String>, nullable = false, pattern = "^(ready|blocked|delayed|leased|dead_lettering|dead)$")]
     state: Option<StateName>,
     /// With the order `key`: only the open records of this key, in their order. Delayed ones are left out until they
     /// are due.
@@ -229,10 +229,10 @@ async fn peek_queue(state: ApiState, path: QueuePath, Query(query): Query<PeekQu
         }
         (.., Some(_)) => return Err(ApiError::malformed_parameter("offset", "it needs state=dead")),
         (Some(StateName::Ready), ..) => Some(RecordState::Ready),
-        (Some(StateName::Waiting), ..) => Some(RecordState::Waiting),
-        (Some(StateName::Timed), ..) => Some(RecordState::Timed),
+        (Some(StateName::Blocked), ..) => Some(RecordState::Blocked),
+        (Some(StateName::Delayed), ..) => Some(RecordState::Delayed),
         (Some(StateName::Leased), ..) => Some(RecordState::Leased),
-        (Some(StateName::Dying), ..) => Some(RecordState::Dying),
+        (Some(StateName::DeadLettering), ..) => Some(RecordState::DeadLettering),
         (None, ..) => None,
     };
 

@@ -13,8 +13,8 @@ use tidegate_api::response::json::JsonBody;
 use tidegate_api::state::ApiState;
 use tidegate_model::security::acl::{ANY_NAME, AclFault};
 use tidegate_model::security::{
-    self, Explanation, Identity, Method, NamePattern, Operation, PatternType, Permission, Resource, ResourceType,
-    Template, Verdict,
+    self, AccessReason, Explanation, Identity, Method, NamePattern, Operation, PatternType, Permission, Resource,
+    ResourceType, Template,
 };
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -145,12 +145,13 @@ impl Grant {
     fn read(self, pointer: &str) -> Result<Vec<security::Acl>, ApiError> {
         let principal = read_principal(&self.principal, &format!("{pointer}/principal"))?;
         let host = read_host(self.host.as_deref(), pointer)?;
-        let rights = self.template.rights();
+        let permissions = self.template.permissions();
         let all = (PatternType::Literal, ANY_NAME.to_owned());
         let read = |given: Option<NameOrPrefix>, resource_type: ResourceType| {
             let pointer = format!("{pointer}/{}", resource_type.as_str());
             let field = resource_type.as_str();
-            let is_needed = self.template != Template::Operator && rights.iter().any(|(own, _)| *own == resource_type);
+            let is_needed =
+                self.template != Template::Operator && permissions.iter().any(|(own, _)| *own == resource_type);
             match (given.map(|it| it.read(&pointer, resource_type == ResourceType::Topic)).transpose()?, is_needed) {
                 (None, true) => Err(ApiError::invalid(pointer, "required", format!("this template needs a {field}"))),
                 (Some(_), false) => {
@@ -182,7 +183,7 @@ impl Grant {
                 host,
             }
         };
-        Ok(rights.iter().map(acl).collect())
+        Ok(permissions.iter().map(acl).collect())
     }
 }
 
@@ -315,7 +316,7 @@ async fn alter_acls(state: ApiState, _: Query<NoParameters>, body: Json<AlterAcl
 /// A question about a right.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"principal": "User:alice", "operation": "read", "resource_type": "topic", "name": "flights"}))]
-struct AclQuestion {
+struct AclCheck {
     /// `User:NAME`.
     principal: String,
     /// The groups that its identity provider states, as `Group:NAME`. Those of a user of the cluster are added.
@@ -340,7 +341,7 @@ struct AclQuestion {
 #[schema(example = json!({
     "allowed": false, "reason": "no_acl", "detail": "no ACL allows User:alice 'read' on topic 'flights'", "acls": []
 }))]
-struct AclAnswer {
+struct AclDecision {
     /// Whether it is allowed.
     allowed: bool,
     /// `super_user`, `allowed`, `denied`, `no_acl` or `internal_topic`.
@@ -356,11 +357,11 @@ struct AclAnswer {
 /// Says whether the ACLs allow a principal an operation, and which ACLs decide that. The scope of a token can allow
 /// less.
 #[utoipa::path(
-    post, path = "/v1/security/acls/check", operation_id = "checkAcl", tag = "security", request_body = AclQuestion,
-    responses((status = 200, description = "The answer", body = AclAnswer))
+    post, path = "/v1/security/acls/check", operation_id = "checkAcl", tag = "security", request_body = AclCheck,
+    responses((status = 200, description = "The answer", body = AclDecision))
 )]
-async fn check_acl(state: ApiState, _: Query<NoParameters>, body: Json<AclQuestion>) -> Result<Response, ApiError> {
-    let AclQuestion { principal, groups, host, operation, resource_type, name } = body.value;
+async fn check_acl(state: ApiState, _: Query<NoParameters>, body: Json<AclCheck>) -> Result<Response, ApiError> {
+    let AclCheck { principal, groups, host, operation, resource_type, name } = body.value;
     if operation == Operation::All {
         return Err(ApiError::invalid("/operation", "operation", "a question is about one operation"));
     }
@@ -369,21 +370,21 @@ async fn check_acl(state: ApiState, _: Query<NoParameters>, body: Json<AclQuesti
     let who = Identity::new(Method::Jwt, read_principal(&principal, "/principal")?, groups, None);
     let resource = Resource { resource_type, name: &read_name(resource_type, name, "")? };
     resource.check(operation).map_err(|fault| refused(fault, ""))?;
-    let Explanation { verdict, acls } =
+    let Explanation { reason, acls } =
         state.gateway()?.explain(&who, read_host(host.as_deref(), "")?, operation, resource)?;
-    let right = format!("{principal} '{}' on {resource}", operation.as_str());
-    let (allowed, reason, detail) = match verdict {
-        Verdict::SuperUser => (true, "super_user", format!("{principal} is a super user (super.users)")),
-        Verdict::Allowed => (true, "allowed", format!("an ACL allows {right}, and none denies it")),
-        Verdict::Denied => (false, "denied", format!("an ACL denies {right}")),
-        Verdict::NoAcl => (false, "no_acl", format!("no ACL allows {right}")),
-        Verdict::InternalTopic => {
+    let permission = format!("{principal} '{}' on {resource}", operation.as_str());
+    let (allowed, reason, detail) = match reason {
+        AccessReason::SuperUser => (true, "super_user", format!("{principal} is a super user (super.users)")),
+        AccessReason::Allowed => (true, "allowed", format!("an ACL allows {permission}, and none denies it")),
+        AccessReason::Denied => (false, "denied", format!("an ACL denies {permission}")),
+        AccessReason::NoAcl => (false, "no_acl", format!("no ACL allows {permission}")),
+        AccessReason::InternalTopic => {
             (false, "internal_topic", format!("{resource} is internal, and {principal} may not describe the cluster"))
         }
     };
     Ok((
         body.ignored,
-        JsonBody(AclAnswer { allowed, reason, detail, acls: acls.iter().map(AclDetail::from).collect() }),
+        JsonBody(AclDecision { allowed, reason, detail, acls: acls.iter().map(AclDetail::from).collect() }),
     )
         .into_response())
 }

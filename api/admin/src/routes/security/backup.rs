@@ -63,7 +63,7 @@ async fn export_accounts(state: ApiState, _: Query<NoParameters>) -> Result<Resp
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     let respond = move || encode(&accounts, &mut permit).map(|body| counted_body::response(headers, body, permit));
-    gateway.compute(Work::Unpacking, respond).await?
+    gateway.compute(Work::Heavy, respond).await?
 }
 
 fn encode(accounts: &Accounts, permit: &mut Permit) -> Result<Vec<u8>, ApiError> {

@@ -32,7 +32,7 @@ struct UsageQuery {
 
 /// What one user holds of one pool.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({"principal": "User:alice", "pool": "producer_names", "used": 12, "limit": 7500}))]
+#[schema(example = json!({"principal": "User:alice", "resource": "producer_names", "used": 12, "limit": 7500}))]
 struct UsageItem {
     /// The user. `User:ANONYMOUS` has what was stored without an owner.
     principal: String,
@@ -41,7 +41,7 @@ struct UsageItem {
     /// that the metric `tidegate_limit_used` lists, such as `request_bytes`, `response_bytes` and `push_connections`.
     /// Later versions may add pools.
     #[schema(value_type = String)]
-    pool: &'static str,
+    resource: &'static str,
     /// What the user holds.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     used: usize,
@@ -72,8 +72,12 @@ async fn list_usage(state: ApiState, Query(query): Query<UsageQuery>) -> Result<
 
     let all = state.gateway()?.usage().await?;
     let wanted = all.into_iter().filter(|it| owner.as_ref().is_none_or(|owner| it.owner == *owner)).take(limit);
-    let items =
-        wanted.map(|it| UsageItem { principal: it.owner.to_string(), pool: it.pool, used: it.used, limit: it.limit });
+    let items = wanted.map(|it| UsageItem {
+        principal: it.owner.to_string(),
+        resource: it.resource,
+        used: it.used,
+        limit: it.limit,
+    });
     Ok(JsonBody(UsageList { items: items.collect() }))
 }
 

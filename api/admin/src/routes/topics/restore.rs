@@ -156,13 +156,13 @@ struct HistoryEpoch {
 
 /// The records that a partition lacks between its start and its end.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({"partition": 0, "tombstone_floor": 17, "holes": []}))]
+#[schema(example = json!({"partition": 0, "tombstone_horizon": 17, "holes": []}))]
 struct RemovedRecords {
     /// The partition.
     partition: u32,
     /// The offset after the last tombstone that compaction has removed.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
-    tombstone_floor: u64,
+    tombstone_horizon: u64,
     /// Records that were deleted before a backup has copied them, ascending.
     holes: Vec<HistoryHole>,
 }
@@ -193,7 +193,7 @@ impl From<&SavedHistory> for TopicHistory {
 
         let removed = saved.removed.iter().map(|(partition, removed)| RemovedRecords {
             partition: partition.get(),
-            tombstone_floor: removed.tombstone_floor.get(),
+            tombstone_horizon: removed.tombstone_horizon.get(),
             holes: removed
                 .holes
                 .iter()
@@ -225,7 +225,7 @@ impl From<&TopicHistory> for SavedHistory {
             let holes = removed.holes.iter().map(|hole| offset(hole.from_offset)..offset(hole.to_offset)).collect();
             (
                 PartitionIndex::new(removed.partition),
-                Removed { tombstone_floor: offset(removed.tombstone_floor), last_tombstone: None, holes },
+                Removed { tombstone_horizon: offset(removed.tombstone_horizon), last_tombstone: None, holes },
             )
         });
         Self { logs: history.logs.iter().map(log).collect(), removed: removed.collect() }

@@ -28,7 +28,7 @@ const OPERATION: &str = "AlterPartitionReassignments";
 
 /// What a request does with one partition. A move in progress is cancelled before another one begins.
 #[derive(Debug, Default)]
-struct Step {
+struct PartitionChange {
     cancel: Option<PartitionName>,
     begin: Option<NewMove>,
 }
@@ -96,19 +96,24 @@ async fn alter(
     }
 
     Ok(respond(request, |topic, index| match &steps[&(topic, index)] {
-        Ok(Step { begin: Some(_), .. }) => Status::of(&begun),
+        Ok(PartitionChange { begin: Some(_), .. }) => Status::of(&begun),
         other => Status::of(other),
     }))
 }
 
-fn plan(gateway: &Gateway, topic: &str, given: &ReassignablePartition, may_resize: bool) -> Result<Step, Status> {
+fn plan(
+    gateway: &Gateway,
+    topic: &str,
+    given: &ReassignablePartition,
+    may_resize: bool,
+) -> Result<PartitionChange, Status> {
     let image = gateway.metadata().image;
     let (partition, state) = find_partition(&image, topic, given.partition_index)?;
     let cancel = state.moving.is_some().then(|| partition.clone());
 
     let Some(replicas) = given.replicas.as_deref().map(node_ids).transpose()? else {
         let idle = || Status::new(ResponseError::NoReassignmentInProgress, "the partition is not being moved");
-        return Ok(Step { cancel: Some(cancel.ok_or_else(idle)?), begin: None });
+        return Ok(PartitionChange { cancel: Some(cancel.ok_or_else(idle)?), begin: None });
     };
     gateway.check_replicas(&replicas, "/replicas")?;
 
@@ -118,9 +123,9 @@ fn plan(gateway: &Gateway, topic: &str, given: &ReassignablePartition, may_resiz
         return Err(Status::new(ResponseError::InvalidReplicationFactor, message));
     }
     if replicas == current {
-        return Ok(Step::default());
+        return Ok(PartitionChange::default());
     }
-    Ok(Step { cancel, begin: Some(NewMove { partition, replicas }) })
+    Ok(PartitionChange { cancel, begin: Some(NewMove { partition, replicas }) })
 }
 
 pub(crate) async fn list_partition_reassignments(

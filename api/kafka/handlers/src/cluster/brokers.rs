@@ -9,7 +9,7 @@ use tidegate_kafka::errors::text;
 use tidegate_model::security::ResourceType;
 use tidegate_types::NodeId;
 
-use crate::rights::authorized_operations;
+use crate::permissions::authorized_operations;
 
 pub(super) const NO_BROKER: i32 = -1;
 const BROKER_ENDPOINT: i8 = 1;

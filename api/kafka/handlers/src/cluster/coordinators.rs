@@ -18,7 +18,7 @@ const TRANSACTION: i8 = 1;
 const BATCHED_VERSION: i16 = 4;
 
 pub(crate) async fn find_coordinator(context: &Context, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
-    let mut finder = Finder { context, key_type: request.key_type, has_failed: false };
+    let mut finder = CoordinatorFinder { context, key_type: request.key_type, has_failed: false };
     if context.version < BATCHED_VERSION {
         let found = finder.find(&request.key).await;
         return FindCoordinatorResponse::default()
@@ -39,14 +39,14 @@ pub(crate) async fn find_coordinator(context: &Context, request: FindCoordinator
     response
 }
 
-struct Finder<'c> {
+struct CoordinatorFinder<'c> {
     context: &'c Context,
     key_type: i8,
     /// Whether the internal topic could not be created. A request tries that once.
     has_failed: bool,
 }
 
-impl Finder<'_> {
+impl CoordinatorFinder<'_> {
     async fn find(&mut self, key: &str) -> Coordinator {
         let unavailable = refusal(ResponseError::CoordinatorNotAvailable.code());
         let resource = match self.key_type {

@@ -18,7 +18,7 @@ use tidegate_types::{TopicId, TopicName};
 use tokio::time::Instant;
 
 use super::brokers::{NO_BROKER, broker_id, broker_ids, controller, first_live, live_address, offline_replicas};
-use crate::rights::authorized_operations;
+use crate::permissions::authorized_operations;
 
 /// The first version whose clients know the error `LISTENER_NOT_FOUND`.
 const LISTENER_ERROR_VERSION: i16 = 6;
@@ -39,7 +39,8 @@ pub(crate) async fn metadata(context: &Context, request: MetadataRequest) -> Met
     };
 
     let image = gateway.metadata().image;
-    let view = View { context, image: &image, refusals, shows_rights: request.include_topic_authorized_operations };
+    let view =
+        View { context, image: &image, refusals, shows_permissions: request.include_topic_authorized_operations };
     let visible = image.topics.values().filter(|topic| gateway.sees_topic(topic.name.as_str()));
     let topics = match wanted {
         Some(wanted) => wanted.into_iter().map(|wanted| view.answer(wanted)).collect(),
@@ -111,7 +112,7 @@ struct View<'v> {
     image: &'v MetadataImage,
     /// The codes of topics that were not created.
     refusals: HashMap<TopicName, i16>,
-    shows_rights: bool,
+    shows_permissions: bool,
 }
 
 impl View<'_> {
@@ -145,7 +146,7 @@ impl View<'_> {
             .with_is_internal(topic.name.is_internal())
             .with_partitions((0..).zip(&topic.partitions).map(|(index, state)| self.partition(index, state)).collect());
 
-        if self.shows_rights {
+        if self.shows_permissions {
             described.topic_authorized_operations =
                 authorized_operations(&self.context.gateway, ResourceType::Topic, topic.name.as_str());
         }

@@ -16,7 +16,7 @@ use tidegate_types::TopicName;
 
 use super::brokers::{broker_ids, first_live, offline_replicas};
 use super::metadata::find_topic;
-use crate::rights::authorized_operations;
+use crate::permissions::authorized_operations;
 
 /// The partitions of a page, as Kafka's default.
 const PAGE_PARTITIONS_MAX: usize = 2_000;

@@ -23,8 +23,8 @@ use tidegate_kafka::errors::text;
 use tidegate_model::security::ResourceType;
 
 use super::consumer::numbers;
+use crate::permissions::authorized_operations;
 use crate::refusal::{Refusal, group_id};
-use crate::rights::authorized_operations;
 use crate::shares::check_empty;
 
 pub(crate) async fn list_groups(context: &Context, request: ListGroupsRequest) -> ListGroupsResponse {
@@ -46,7 +46,7 @@ pub(crate) async fn list_groups(context: &Context, request: ListGroupsRequest) -
         ListedGroup::default()
             .with_group_id(text(&overview.queue.name).into())
             .with_protocol_type("share".into())
-            .with_group_state(if overview.figures.is_some_and(|it| it.members > 0) { "Stable" } else { "Empty" }.into())
+            .with_group_state(if overview.stats.is_some_and(|it| it.members > 0) { "Stable" } else { "Empty" }.into())
             .with_group_type("share".into())
     });
     let wanted = listed.chain(shared).filter(|group| has_state(&group.group_state) && has_type(&group.group_type));

@@ -13,12 +13,12 @@ use std::time::Duration;
 use kafka_protocol::ResponseError as Kafka;
 use kafka_protocol::messages::{GroupId, ShareAcknowledgeRequest, ShareFetchRequest};
 use kafka_protocol::protocol::StrBytes;
-use tidegate_cluster::{Error, Job, ReceiveRequest, Received, Settle};
+use tidegate_cluster::{Error, Job, ReceiveRequest, Received, RecordAck};
 use tidegate_kafka::context::Context;
 use tidegate_kafka::errors::code;
 use tidegate_kafka::share_session::{PartitionKey, ShareSession};
 use tidegate_kafka::wire::{Body, WireError};
-use tidegate_model::queues::{Outcome, Receipt, Verdict};
+use tidegate_model::queues::{AckType, Outcome, Receipt};
 use tidegate_types::{PartitionIndex, TopicId};
 use tokio::time::Instant;
 
@@ -62,13 +62,13 @@ macro_rules! read_topics {
 
 /// The verdicts of a request, each with its record.
 #[derive(Default)]
-struct Verdicts {
-    all: Vec<Settle<Receipt>>,
-    places: Vec<Place>,
+struct RecordAcks {
+    all: Vec<RecordAck<Receipt>>,
+    targets: Vec<AckTarget>,
 }
 
 /// The record of a verdict.
-struct Place {
+struct AckTarget {
     at: PartitionKey,
     offset: i64,
     receipt: Receipt,
@@ -93,14 +93,14 @@ pub(crate) async fn fetch(context: &Context, request: ShareFetchRequest) -> Resu
             session.partitions.remove(&PartitionKey { topic_id: topic.topic_id, index: *index });
         }
     }
-    let verdicts = read_verdicts(context, session, &batches, &mut answers);
+    let acks = read_acks(context, session, &batches, &mut answers);
     let mut lease_ms = session.queue.settings.lease_ms;
 
     match receive_request(context, session, &request, &mut answers).filter(|_| epoch != CLOSE) {
-        None => settle(context, &mut slot, verdicts, epoch, &mut answers).await,
+        None => settle(context, &mut slot, acks, epoch, &mut answers).await,
         Some(wanted) => {
-            let received = context.gateway.receive_held(&session.queue, &wanted, verdicts.all).await;
-            note_outcomes(session, &verdicts.places, received.as_ref().map(|it| it.outcomes.as_slice()), &mut answers);
+            let received = context.gateway.receive_held(&session.queue, &wanted, acks.all).await;
+            note_outcomes(session, &acks.targets, received.as_ref().map(|it| it.outcomes.as_slice()), &mut answers);
             match received {
                 Ok(received) => {
                     lease_ms = received.lease_ms;
@@ -128,8 +128,8 @@ pub(crate) async fn acknowledge(context: &Context, request: ShareAcknowledgeRequ
     };
 
     let lease_ms = session.queue.settings.lease_ms;
-    let verdicts = read_verdicts(context, session, &batches, &mut answers);
-    settle(context, &mut slot, verdicts, epoch, &mut answers).await;
+    let acks = read_acks(context, session, &batches, &mut answers);
+    settle(context, &mut slot, acks, epoch, &mut answers).await;
     answers.of_acknowledge(lease_ms, context.version)
 }
 
@@ -166,12 +166,12 @@ fn enter<'s>(
 
 /// An invalid batch leaves out all batches of its partition. Offsets that the session does not hold are an error of
 /// their partition, but the others count.
-fn read_verdicts(
+fn read_acks(
     context: &Context,
     session: &mut ShareSession,
     batches: &[Batch<'_>],
     answers: &mut Answers,
-) -> Verdicts {
+) -> RecordAcks {
     let count = |batch: &Batch<'_>| usize::try_from(batch.last.checked_sub(batch.first)?).ok()?.checked_add(1);
     let is_valid = |batch: &Batch<'_>| {
         let fits = count(batch).is_some_and(|count| batch.types.len() == 1 || batch.types.len() == count);
@@ -182,7 +182,7 @@ fn read_verdicts(
         .iter()
         .for_each(|at| answers.of(*at).refuse(Kafka::InvalidRequest.code(), &"an acknowledgement is invalid"));
 
-    let mut verdicts = Verdicts::default();
+    let mut acks = RecordAcks::default();
     let renewed_until = Instant::now() + Duration::from_millis(session.queue.settings.lease_ms.into());
     let image = context.gateway.metadata().image;
     for batch in batches.iter().filter(|batch| !invalid.contains(&batch.at)) {
@@ -199,54 +199,54 @@ fn read_verdicts(
 
         for (offset, receipt) in held {
             let place = usize::try_from(offset - batch.first).unwrap_or(0).min(batch.types.len() - 1);
-            let verdict = match batch.types[place] {
-                2 => Verdict::Nack { delay_ms: None },
-                3 => Verdict::Reject,
-                4 => Verdict::Extend { lease_ms: None },
-                _ => Verdict::Ack,
+            let ack_type = match batch.types[place] {
+                2 => AckType::Nack { delay_ms: None },
+                3 => AckType::Reject,
+                4 => AckType::Extend { lease_ms: None },
+                _ => AckType::Ack,
             };
-            if matches!(verdict, Verdict::Extend { .. }) {
+            if matches!(ack_type, AckType::Extend { .. }) {
                 session.hold(batch.at, offset, receipt, renewed_until);
             }
-            verdicts.all.push(Settle { receipt, verdict, error: None });
-            verdicts.places.push(Place { at: batch.at, offset, receipt });
+            acks.all.push(RecordAck { receipt, ack_type, error: None });
+            acks.targets.push(AckTarget { at: batch.at, offset, receipt });
         }
     }
-    verdicts
+    acks
 }
 
 /// Takes verdicts without a fetch. At the end of a session, the records that it still holds fail.
 async fn settle(
     context: &Context,
     slot: &mut Option<ShareSession>,
-    verdicts: Verdicts,
+    acks: RecordAcks,
     epoch: i32,
     answers: &mut Answers,
 ) {
     let Some(session) = slot else { return };
-    let Verdicts { mut all, places } = verdicts;
+    let RecordAcks { mut all, targets } = acks;
     if epoch == CLOSE {
         let error = || Some("its consumer was closed".to_owned());
-        let failed = |receipt| Settle { receipt, verdict: Verdict::Nack { delay_ms: None }, error: error() };
+        let failed = |receipt| RecordAck { receipt, ack_type: AckType::Nack { delay_ms: None }, error: error() };
         all.extend(session.take_all().into_iter().map(failed));
     }
 
     let outcomes = context.gateway.settle_held(&session.queue, all).await;
-    note_outcomes(session, &places, outcomes.as_deref(), answers);
+    note_outcomes(session, &targets, outcomes.as_deref(), answers);
     slot.take_if(|_| epoch == CLOSE);
 }
 
 /// After an error the session holds the records again, so that the client can repeat its verdicts.
 fn note_outcomes(
     session: &mut ShareSession,
-    places: &[Place],
+    targets: &[AckTarget],
     outcomes: Result<&[Outcome], &Error>,
     answers: &mut Answers,
 ) {
     match outcomes {
         Ok(outcomes) => {
             // A record is finished if this node has repeated the call after a failover.
-            let failed = places
+            let failed = targets
                 .iter()
                 .map(|place| &place.at)
                 .zip(outcomes)
@@ -257,7 +257,7 @@ fn note_outcomes(
         }
         Err(error) => {
             let until = Instant::now() + Duration::from_millis(session.queue.settings.lease_ms.into());
-            for &Place { at, offset, receipt } in places {
+            for &AckTarget { at, offset, receipt } in targets {
                 session.hold(at, offset, receipt, until);
                 answers.of(at).refuse(code(error), error);
             }
@@ -319,15 +319,15 @@ async fn deliver(context: &Context, session: &mut ShareSession, received: Receiv
             }
             None => {
                 let is_read = at.is_some() && received.queue.settings.topics.contains(&job.record.partition.topic);
-                let (verdict, error) = if is_read {
-                    (Verdict::Postpone { delay_ms: FOREIGN_DELAY_MS }, None)
+                let (ack_type, error) = if is_read {
+                    (AckType::Postpone { delay_ms: FOREIGN_DELAY_MS }, None)
                 } else {
                     (
-                        Verdict::Nack { delay_ms: None },
+                        AckType::Nack { delay_ms: None },
                         Some("a share consumer cannot get it without its topic".to_owned()),
                     )
                 };
-                foreign.push(Settle { receipt: job.delivery.receipt, verdict, error });
+                foreign.push(RecordAck { receipt: job.delivery.receipt, ack_type, error });
             }
         }
     }

@@ -13,8 +13,8 @@ use tidegate_kafka::errors::text;
 use tidegate_model::security::ResourceType;
 use tidegate_types::{MemberId, TopicName};
 
+use crate::permissions::authorized_operations;
 use crate::refusal::{Refusal, client_host, group_id};
-use crate::rights::authorized_operations;
 
 const JOIN: i32 = 0;
 

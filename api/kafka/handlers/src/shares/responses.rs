@@ -15,7 +15,7 @@ use tidegate_cluster::{Error, Job};
 use tidegate_kafka::errors::{code, message};
 use tidegate_kafka::share_session::PartitionKey;
 use tidegate_kafka::wire::{Body, WireError};
-use tidegate_types::batch::Excerpt;
+use tidegate_types::batch::BatchBase;
 
 /// The version that the encoders know. Version 2 of a fetch has the same response.
 const ENCODED_VERSION: i16 = 1;
@@ -138,14 +138,14 @@ impl Answer {
         let mut rest = jobs.map(|job| (job.record.record.get(), job.delivery.number)).peekable();
         let mut batches = Vec::new();
         while let Some((first, _)) = rest.peek() {
-            let excerpt = Excerpt { base_offset: first.offset, base_timestamp: first.timestamp };
+            let excerpt = BatchBase { base_offset: first.offset, base_timestamp: first.timestamp };
             let mut encoded = Vec::new();
-            let mut places = Vec::new();
+            let mut targets = Vec::new();
             while let Some((record, delivery)) = rest.next_if(|(record, _)| excerpt.put_record(&mut encoded, record)) {
-                places.push((record.offset, record.timestamp));
+                targets.push((record.offset, record.timestamp));
                 acquire(&mut data.acquired_records, record.offset.to_i64(), delivery.try_into().unwrap_or(i16::MAX));
             }
-            excerpt.put_batch(&mut batches, &encoded, places.into_iter());
+            excerpt.put_batch(&mut batches, &encoded, targets.into_iter());
         }
         data.records = Some(batches.into());
     }

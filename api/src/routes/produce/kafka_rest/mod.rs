@@ -21,7 +21,7 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use self::write::{ANSWER, Arrived, finish};
+use self::write::{ANSWER, ReceivedRequest, finish};
 use crate::error::ApiError;
 use crate::produce::idempotency_headers::{KeyHeader, ProducerHeaders, RequestTarget, read_identity};
 use crate::produce::submit::AckOptions;
@@ -218,7 +218,7 @@ async fn produce_records(
             ..ProduceOptions::default()
         };
         let options = gateway.route(topic, options).await?;
-        let arrived = Arrived { body, form, handling, json_depth: state.limits().json_depth };
+        let arrived = ReceivedRequest { body, form, handling, json_depth: state.limits().json_depth };
         let own_gateway = gateway.clone();
         let topic = Arc::clone(topic);
         gateway.compute(Work::Bytes(request_bytes), move || arrived.submit(&own_gateway, &topic, options)).await??

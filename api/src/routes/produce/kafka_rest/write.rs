@@ -31,14 +31,14 @@ const RETRIABLE: u16 = 50003;
 
 /// A request that has arrived.
 #[derive(Debug)]
-pub(super) struct Arrived {
+pub(super) struct ReceivedRequest {
     pub(super) body: Bytes,
     pub(super) form: EmbeddedForm,
     pub(super) handling: Handling,
     pub(super) json_depth: usize,
 }
 
-impl Arrived {
+impl ReceivedRequest {
     /// Reads and checks all records, then queues them.
     ///
     /// # Errors

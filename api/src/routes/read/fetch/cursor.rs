@@ -17,7 +17,7 @@ pub(super) struct CursorStart {
     requested: Offset,
     /// The offset at which its reader continues.
     pub(super) next: Offset,
-    tombstone_floor: Offset,
+    tombstone_horizon: Offset,
 }
 
 impl CursorStart {
@@ -52,7 +52,7 @@ impl CursorStart {
             history: Arc::clone(&topic.history),
             requested,
             next,
-            tombstone_floor: position.tombstone_floor,
+            tombstone_horizon: position.tombstone_horizon,
         })
     }
 
@@ -68,7 +68,7 @@ impl CursorStart {
             Some(hole) => {
                 ("missing", format!("the backup of the topic lacked the offsets {} up to {}", hole.start, hole.end))
             }
-            None if self.log.tombstone_floor()? <= self.next.max(self.tombstone_floor) => return Ok(()),
+            None if self.log.tombstone_horizon()? <= self.next.max(self.tombstone_horizon) => return Ok(()),
             None => ("compacted", "tombstones after the cursor were removed".to_owned()),
         };
 

@@ -183,7 +183,7 @@ async fn fetch_value(
         return Err(if is_end_known { future } else { Error::LeaderUnavailable }.into());
     };
     let filter = FilterFields::default().compile(gateway, '?')?;
-    let work = if filter.is_some() { Work::Unpacking } else { Work::on_batches(&batches) };
+    let work = if filter.is_some() { Work::Heavy } else { Work::on_batches(&batches) };
     let in_flight = gateway.response_memory().clone();
     let encoding = topic.config.value_encoding;
     let json_depth = state.limits().json_depth;

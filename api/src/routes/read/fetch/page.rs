@@ -70,7 +70,7 @@ mod tests {
     use tidegate_types::{ErrorCode, LeaderEpoch, PartitionIndex, TopicName, TopicPartition};
 
     use super::*;
-    use crate::records::fixtures::{TestRecord, batch, control, ones, packed, with_gap};
+    use crate::records::fixtures::{TestRecord, batch, compressed, control, ones, with_gap};
     use crate::records::write_json::{ValueFormat, ValueShape};
 
     const LIMITS: PageLimits = PageLimits {
@@ -173,7 +173,7 @@ mod tests {
     #[test]
     fn memory_is_counted_before_it_is_used() {
         let plain = vec![b'x'; 500_000];
-        let log = packed(&[(Encoding::Text, None, Some(&plain[..]), &[][..])]);
+        let log = compressed(&[(Encoding::Text, None, Some(&plain[..]), &[][..])]);
         assert!(log.len() < 10_000, "a small batch that unpacks to a large one");
         let one = fetched(0, 1, log);
         for (room, is_enough) in [(5_000, false), (400_000, false), (600_000, false), (2_000_000, true)] {

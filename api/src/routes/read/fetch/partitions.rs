@@ -116,7 +116,7 @@ struct FetchedPartitions {
 
 /// The fields after the records of a [`FetchedPartitions`].
 #[derive(Serialize)]
-struct Rest {
+struct TrailingFields {
     partitions: Vec<PartitionPosition>,
     caught_up: bool,
     poll_after_ms: u32,
@@ -164,7 +164,7 @@ async fn fetch_partitions(
     let rest = move |read: &[(Fetched, Offset)]| {
         let mut next: HashMap<_, _> = read.iter().map(|(fetched, next)| (&fetched.partition, *next)).collect();
         next.extend(offline.iter().map(|(partition, next)| (partition, *next)));
-        Rest {
+        TrailingFields {
             partitions: order
                 .iter()
                 .filter_map(|partition| Some(PartitionPosition::new(partition, *next.get(partition)?)))

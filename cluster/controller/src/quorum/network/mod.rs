@@ -333,7 +333,9 @@ pub(super) async fn answer(
             let response = raft.install_full_snapshot(call.vote.into(), snapshot).await.map_err(stopped)?;
             Ok(json(&SnapshotReply { vote: response.vote.into() }))
         }
-        Kind::RaftPulse => Ok(json(&hear_leader(raft, contacts, parse::<VoteRecord>(&request.body)?.into(), None)?)),
+        Kind::RaftKeepAlive => {
+            Ok(json(&hear_leader(raft, contacts, parse::<VoteRecord>(&request.body)?.into(), None)?))
+        }
         _ => Err(PeerError::UnknownKind),
     }
 }

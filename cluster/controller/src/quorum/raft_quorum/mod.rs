@@ -26,11 +26,11 @@ use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::elections::Elections;
+use super::generations::GenerationTracker;
 use super::log_store::{Failure, LogStore, blocking};
 use super::network::{self, Network, SnapshotInbox};
 use super::raft::{Member, TypeConfig};
 use super::raft_config::{Bootstrap, RaftConfig};
-use super::stamps::StampKeeper;
 use super::state_machine::StateMachine;
 
 /// A member of the quorum. Its node id and store id are those of its store.
@@ -85,16 +85,21 @@ impl RaftQuorum {
             StateMachine::load(Arc::clone(kv)).await.map_err(|failure| QuorumError::Start(failure.to_string()))?;
         let published = state_machine.watch();
         let image_at_start = Arc::clone(&published.borrow().image);
-        let stamps =
-            StampKeeper::load(Arc::clone(kv)).await.map_err(|failure| QuorumError::Start(failure.to_string()))?;
+        let generations =
+            GenerationTracker::load(Arc::clone(kv)).await.map_err(|failure| QuorumError::Start(failure.to_string()))?;
         let log = LogStore::new(Arc::clone(kv));
         let network =
             Network { me, transport, vote_timeout: config.timings.vote_call, contacts: Arc::clone(&log.contacts) };
         let raft_config = Arc::new(config.to_openraft()?);
         let raft = Box::pin(Raft::new(me.node_id.get(), raft_config, network.clone(), log, state_machine));
         let raft = raft.await.map_err(|error| QuorumError::Start(error.to_string()))?;
-        let elections =
-            Arc::new(Elections::new(raft.clone(), network.clone(), config.timings.clone(), published.clone(), stamps));
+        let elections = Arc::new(Elections::new(
+            raft.clone(),
+            network.clone(),
+            config.timings.clone(),
+            published.clone(),
+            generations,
+        ));
         let _timers = AbortOnDropHandle::new(tokio::spawn(Arc::clone(&elections).run()));
         let kv = Arc::clone(kv);
         let config = config.clone();
@@ -141,8 +146,8 @@ impl RaftQuorum {
         self.elections.leaders()
     }
 
-    pub(crate) fn stamps(&self) -> &StampKeeper {
-        &self.elections.stamps
+    pub(crate) fn generations(&self) -> &GenerationTracker {
+        &self.elections.generations
     }
 
     /// Why an older copy of a store keeps the voters from an election, if it does.
@@ -182,10 +187,10 @@ impl RaftQuorum {
     }
 
     /// Makes a node with an empty store the only voter of a new cluster. Finishes that if it was interrupted.
-    pub(crate) async fn found(&self, cluster_id: ClusterId, secret: ClusterSecret) -> Result<(), QuorumError> {
+    pub(crate) async fn create_cluster(&self, cluster_id: ClusterId, secret: ClusterSecret) -> Result<(), QuorumError> {
         if self.is_empty().await? {
-            let founded = self.raft.initialize(BTreeMap::from([(self.me.node_id.get(), self.member())])).await;
-            founded.map_err(|error| QuorumError::Start(error.to_string()))?;
+            let initialized = self.raft.initialize(BTreeMap::from([(self.me.node_id.get(), self.member())])).await;
+            initialized.map_err(|error| QuorumError::Start(error.to_string()))?;
             self.lead_alone().await?;
         }
         if self.published.borrow().image.cluster_id.is_some() {
@@ -222,10 +227,10 @@ impl RaftQuorum {
             }
         }
         match self.config.first_start {
-            Bootstrap::Found { cluster_id, secret } if is_sole_voter || voters.is_empty() => {
-                self.found(cluster_id, secret).await
+            Bootstrap::NewCluster { cluster_id, secret } if is_sole_voter || voters.is_empty() => {
+                self.create_cluster(cluster_id, secret).await
             }
-            Bootstrap::Found { .. } | Bootstrap::WaitToBeAdded => Ok(()),
+            Bootstrap::NewCluster { .. } | Bootstrap::WaitToBeAdded => Ok(()),
         }
     }
 

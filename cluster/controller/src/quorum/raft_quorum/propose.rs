@@ -21,7 +21,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// A result, and the metadata version that it was decided in.
 #[derive(Debug, Serialize, Deserialize)]
-struct Decided {
+struct ProposalResult {
     result: CommandResult,
     version: u64,
 }
@@ -124,13 +124,13 @@ impl RaftQuorum {
     }
 
     /// The refusal of a command that needs a higher cluster version than this node has applied.
-    fn refuse_too_new(&self, command: &Command) -> Option<Decided> {
+    fn refuse_too_new(&self, command: &Command) -> Option<ProposalResult> {
         let published = self.published.borrow();
         let rejection = command.rejection_at(published.image.cluster_version)?;
-        Some(Decided { result: CommandResult::Refused(rejection), version: published.version })
+        Some(ProposalResult { result: CommandResult::Refused(rejection), version: published.version })
     }
 
-    async fn write_by(&self, leader: NodeId, command: &Command) -> Result<Decided, QuorumError> {
+    async fn write_by(&self, leader: NodeId, command: &Command) -> Result<ProposalResult, QuorumError> {
         if leader == self.me.node_id {
             self.write_here(command.clone()).await
         } else {
@@ -138,7 +138,7 @@ impl RaftQuorum {
         }
     }
 
-    async fn write_here(&self, command: Command) -> Result<Decided, QuorumError> {
+    async fn write_here(&self, command: Command) -> Result<ProposalResult, QuorumError> {
         self.check_leading()?;
         // Not even as a rejected command may it reach the log: an older program could not read the entry.
         if let Some(refusal) = self.refuse_too_new(&command) {
@@ -151,6 +151,6 @@ impl RaftQuorum {
             RaftError::Fatal(fatal) => stopped(fatal),
         })?;
         metrics::histogram!("tidegate_raft_commit_seconds").record(start.elapsed());
-        Ok(Decided { result: response.data, version: response.log_id.index })
+        Ok(ProposalResult { result: response.data, version: response.log_id.index })
     }
 }

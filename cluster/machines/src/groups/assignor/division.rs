@@ -6,9 +6,9 @@ use super::group::{Group, Owners};
 /// be divided evenly.
 pub(super) fn range(group: &Group<'_>) -> Owners {
     let cut = |partitions: usize, subscribers: &[usize]| {
-        let share = partitions / subscribers.len();
+        let per_member = partitions / subscribers.len();
         let longer = partitions % subscribers.len();
-        let sizes = (0..subscribers.len()).map(|position| share + usize::from(position < longer));
+        let sizes = (0..subscribers.len()).map(|position| per_member + usize::from(position < longer));
         subscribers.iter().zip(sizes).flat_map(|(member, size)| std::iter::repeat_n(*member, size)).collect()
     };
     group.topics.iter().map(|topic| cut(topic.input.partitions as usize, &topic.subscribers)).collect()

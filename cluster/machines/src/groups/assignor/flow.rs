@@ -3,8 +3,8 @@
 //! Partitions flow from topics to members. The cost of a flow is how uneven it is, and then how many partitions change
 //! their member. A flow has the lowest cost if no cycle of changes lowers it (cycle cancelling).
 
+use super::allotments::TopicAllotments;
 use super::levels;
-use super::shares::TopicShares;
 
 /// The most changes that are looked at, so that the time is bounded (some tenths of a second). Only a group with
 /// hundreds of members and hundreds of different subscriptions reaches it. Its assignment is complete, but could be
@@ -12,10 +12,10 @@ use super::shares::TopicShares;
 const STEPS_MAX: usize = 50_000_000;
 
 /// Divides all partitions. `members` is the number of members of the group.
-pub(super) fn divide(topics: &mut [TopicShares], members: usize) {
+pub(super) fn divide(topics: &mut [TopicAllotments], members: usize) {
     let mut loads = vec![0; members];
-    for share in topics.iter().flat_map(|topic| &topic.shares) {
-        loads[share.member] += share.count;
+    for allotment in topics.iter().flat_map(|topic| &topic.allotments) {
+        loads[allotment.member] += allotment.count;
     }
     levels::divide(topics, &mut loads);
     Network::new(topics, &mut loads).improve();
@@ -28,7 +28,7 @@ type Node = usize;
 /// The network of possible changes. A change from a member to a topic takes a partition, and one from a topic to a
 /// member gives one.
 struct Network<'a> {
-    topics: &'a mut [TopicShares],
+    topics: &'a mut [TopicAllotments],
     loads: &'a mut [usize],
     /// The cost of the cheapest known changes that lead to each node.
     costs: Vec<isize>,
@@ -39,7 +39,7 @@ struct Network<'a> {
 }
 
 impl<'a> Network<'a> {
-    fn new(topics: &'a mut [TopicShares], loads: &'a mut [usize]) -> Self {
+    fn new(topics: &'a mut [TopicAllotments], loads: &'a mut [usize]) -> Self {
         let nodes = loads.len() + topics.len() + 1;
         Self { topics, loads, costs: vec![0; nodes], last: vec![None; nodes], weight: 2 * nodes.cast_signed() }
     }
@@ -50,7 +50,8 @@ impl<'a> Network<'a> {
 
     /// Applies cycles of changes that lower the cost until there are none (Bellman and Ford's search).
     fn improve(&mut self) {
-        let steps: usize = self.topics.iter().map(|topic| 2 * topic.shares.len()).sum::<usize>() + 2 * self.loads.len();
+        let steps: usize =
+            self.topics.iter().map(|topic| 2 * topic.allotments.len()).sum::<usize>() + 2 * self.loads.len();
         for _ in 0..STEPS_MAX / steps {
             if !self.search() {
                 return;
@@ -75,15 +76,15 @@ impl<'a> Network<'a> {
         }
         for topic in 0..self.topics.len() {
             let node = self.loads.len() + topic;
-            for subscriber in 0..self.topics[topic].shares.len() {
-                let share = &self.topics[topic].shares[subscriber];
-                if share.count > 0 {
-                    cheaper |= self.relax(share.member, node, share.moves_to_remove(), subscriber);
+            for subscriber in 0..self.topics[topic].allotments.len() {
+                let allotment = &self.topics[topic].allotments[subscriber];
+                if allotment.count > 0 {
+                    cheaper |= self.relax(allotment.member, node, allotment.moves_to_remove(), subscriber);
                 }
             }
-            for subscriber in 0..self.topics[topic].shares.len() {
-                let share = &self.topics[topic].shares[subscriber];
-                cheaper |= self.relax(node, share.member, share.moves_to_add(), subscriber);
+            for subscriber in 0..self.topics[topic].allotments.len() {
+                let allotment = &self.topics[topic].allotments[subscriber];
+                cheaper |= self.relax(node, allotment.member, allotment.moves_to_add(), subscriber);
             }
         }
         for member in 0..self.loads.len() {
@@ -132,9 +133,9 @@ impl<'a> Network<'a> {
         } else if from == hub {
             self.loads[node] -= 1;
         } else if node >= members {
-            self.topics[node - members].shares[subscriber].count -= 1;
+            self.topics[node - members].allotments[subscriber].count -= 1;
         } else {
-            self.topics[from - members].shares[subscriber].count += 1;
+            self.topics[from - members].allotments[subscriber].count += 1;
         }
     }
 }

@@ -3,16 +3,16 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use super::shares::TopicShares;
+use super::allotments::TopicAllotments;
 
 /// How often each topic is divided. Two or three rounds are usual, and `flow` finds what is left.
 const ROUNDS_MAX: usize = 16;
 
 /// Divides all partitions. Afterwards, moving a single partition rarely makes the division more even. `loads` has the
 /// number of partitions of each member.
-pub(super) fn divide(topics: &mut [TopicShares], loads: &mut [usize]) {
+pub(super) fn divide(topics: &mut [TopicAllotments], loads: &mut [usize]) {
     let mut order: Vec<usize> = (0..topics.len()).collect();
-    order.sort_by_key(|topic| topics[*topic].shares.len());
+    order.sort_by_key(|topic| topics[*topic].allotments.len());
     for _ in 0..ROUNDS_MAX {
         let changed = order.iter().filter(|topic| Levels::new(&mut topics[**topic], loads).level()).count();
         if changed == 0 {
@@ -23,7 +23,7 @@ pub(super) fn divide(topics: &mut [TopicShares], loads: &mut [usize]) {
 
 /// The subscribers of a topic, ordered by the number of partitions that they have of all topics.
 struct Levels<'a> {
-    topic: &'a mut TopicShares,
+    topic: &'a mut TopicAllotments,
     loads: &'a mut [usize],
     /// The first one is the best to get a partition of the topic.
     receivers: BTreeSet<Receiver>,
@@ -50,8 +50,8 @@ struct Giver {
 }
 
 impl<'a> Levels<'a> {
-    fn new(topic: &'a mut TopicShares, loads: &'a mut [usize]) -> Self {
-        let subscribers = topic.shares.len();
+    fn new(topic: &'a mut TopicAllotments, loads: &'a mut [usize]) -> Self {
+        let subscribers = topic.allotments.len();
         let mut levels = Self { topic, loads, receivers: BTreeSet::new(), givers: BTreeSet::new() };
         (0..subscribers).for_each(|subscriber| levels.enter(subscriber));
         levels
@@ -67,12 +67,12 @@ impl<'a> Levels<'a> {
                 let Reverse(from) = highest.subscriber;
                 self.leave(from);
                 self.topic.take(from);
-                self.loads[self.topic.shares[from].member] -= 1;
+                self.loads[self.topic.allotments[from].member] -= 1;
                 self.enter(from);
             }
             self.leave(to);
             self.topic.give(to);
-            self.loads[self.topic.shares[to].member] += 1;
+            self.loads[self.topic.allotments[to].member] += 1;
             self.enter(to);
             changed = true;
         }
@@ -94,12 +94,12 @@ impl<'a> Levels<'a> {
     }
 
     fn ranks(&self, subscriber: usize) -> (Receiver, Giver) {
-        let share = &self.topic.shares[subscriber];
-        let load = self.loads[share.member];
-        let count = share.count;
+        let allotment = &self.topic.allotments[subscriber];
+        let load = self.loads[allotment.member];
+        let count = allotment.count;
         (
-            Receiver { load, moves: share.moves_to_add(), count, subscriber },
-            Giver { load, moves: Reverse(share.moves_to_remove()), count, subscriber: Reverse(subscriber) },
+            Receiver { load, moves: allotment.moves_to_add(), count, subscriber },
+            Giver { load, moves: Reverse(allotment.moves_to_remove()), count, subscriber: Reverse(subscriber) },
         )
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! They are pure functions. The result depends only on the input, not on the order in which members joined.
 
+mod allotments;
 mod division;
 mod even;
 mod flow;
@@ -9,7 +10,6 @@ mod group;
 mod input;
 mod levels;
 mod place;
-mod shares;
 mod sticky;
 #[cfg(test)]
 mod tests;

@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use super::allotments::Allotment;
 use super::group::{Group, Member, Topic};
-use super::shares::Share;
 
 /// The new owner of each partition. A member keeps its lowest partitions.
 ///
@@ -14,11 +14,11 @@ pub(super) fn place(
     group: &Group<'_>,
     topic: &Topic<'_>,
     previous: &[Option<Member>],
-    shares: &[Share],
+    allotments: &[Allotment],
 ) -> Vec<Member> {
     let mut missing = vec![0; group.members.len()];
-    for share in shares {
-        missing[share.member] = share.count;
+    for allotment in allotments {
+        missing[allotment.member] = allotment.count;
     }
     let mut owners = vec![None; previous.len()];
     let is_local = |partition: usize, member: Member| {
@@ -34,7 +34,8 @@ pub(super) fn place(
         }
     }
     place_by_rack(group, topic, &mut owners, &mut missing);
-    let mut rest = shares.iter().flat_map(|share| std::iter::repeat_n(share.member, missing[share.member]));
+    let mut rest =
+        allotments.iter().flat_map(|allotment| std::iter::repeat_n(allotment.member, missing[allotment.member]));
     owners.into_iter().filter_map(|owner| owner.or_else(|| rest.next())).collect()
 }
 

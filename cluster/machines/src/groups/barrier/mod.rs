@@ -18,4 +18,4 @@ mod state;
 mod waiting;
 
 pub(super) use self::state::{Barrier, Generation, Participant, Phase, Progress, millis};
-pub(super) use self::waiting::Waiting;
+pub(super) use self::waiting::PendingReplies;

@@ -7,7 +7,7 @@ use tidegate_model::error::MemberError;
 use tidegate_types::MemberId;
 use tokio::time::Instant;
 
-use super::state::{Barrier, Gathering, Participant, Phase, Progress, Stage, millis};
+use super::state::{Barrier, InitialDelay, Participant, Phase, Progress, Stage, millis};
 use crate::groups::kafka_calls::{ClassicJoin, ClassicJoined, ClassicSync, ClassicSynced, KafkaReply};
 
 impl Barrier {
@@ -85,10 +85,10 @@ impl Barrier {
 
     /// Notes a new member for the delay of the first rebalance.
     fn gather(&mut self, delay: Duration, now: Instant) {
-        if let Some(gathering) = &mut self.gathering {
-            gathering.has_grown = true;
+        if let Some(initial_delay) = &mut self.initial_delay {
+            initial_delay.has_grown = true;
         } else if self.phase == Phase::Empty && !delay.is_zero() {
-            self.gathering = Some(Gathering { delay, latest: now + self.rebalance_timeout(), has_grown: false });
+            self.initial_delay = Some(InitialDelay { delay, latest: now + self.rebalance_timeout(), has_grown: false });
         }
     }
 
@@ -131,7 +131,7 @@ impl Barrier {
     fn prepare(&mut self, progress: &mut Progress) {
         if self.phase != Phase::Preparing {
             self.phase = Phase::Preparing;
-            let wait = self.gathering.map_or_else(|| self.rebalance_timeout(), |gathering| gathering.delay);
+            let wait = self.initial_delay.map_or_else(|| self.rebalance_timeout(), |initial_delay| initial_delay.delay);
             self.deadline = Some(progress.now + wait);
             self.answer_syncs(progress);
         }
@@ -139,7 +139,7 @@ impl Barrier {
     }
 
     fn complete_if_ready(&mut self, progress: &mut Progress) {
-        let expects_more = !self.members.is_empty() && (self.gathering.is_some() || !self.offers.is_empty());
+        let expects_more = !self.members.is_empty() && (self.initial_delay.is_some() || !self.offers.is_empty());
         let have_joined = self.members.values().all(|participant| participant.stage == Stage::Joining);
         if self.phase == Phase::Preparing && have_joined && !expects_more {
             self.complete(progress);
@@ -149,7 +149,7 @@ impl Barrier {
     /// Begins the next generation with the members that have joined. Static members stay until their sessions end.
     fn complete(&mut self, progress: &mut Progress) {
         self.members.retain(|_, it| it.stage == Stage::Joining || it.member.instance_id.is_some());
-        self.gathering = None;
+        self.initial_delay = None;
         self.deadline = (!self.members.is_empty()).then(|| progress.now + self.rebalance_timeout());
 
         let joining = self.members.iter().filter(|(_, participant)| participant.stage == Stage::Joining);
@@ -273,10 +273,11 @@ impl Barrier {
         if self.deadline.is_none_or(|at| at > now) {
             return self.complete_if_ready(progress);
         }
-        match self.gathering.as_mut().filter(|gathering| gathering.has_grown && now < gathering.latest) {
-            Some(gathering) => {
-                gathering.has_grown = false;
-                self.deadline = Some(gathering.latest.min(now + gathering.delay));
+        match self.initial_delay.as_mut().filter(|initial_delay| initial_delay.has_grown && now < initial_delay.latest)
+        {
+            Some(initial_delay) => {
+                initial_delay.has_grown = false;
+                self.deadline = Some(initial_delay.latest.min(now + initial_delay.delay));
             }
             None => self.complete(progress),
         }

@@ -84,7 +84,7 @@ impl Participant {
 
 /// The first rebalance of a group waits for members that start at the same time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Gathering {
+pub(super) struct InitialDelay {
     pub(super) delay: Duration,
     pub(super) latest: Instant,
     /// Whether a member has come during the present delay.
@@ -104,7 +104,7 @@ pub(crate) struct Barrier {
     pub(super) offers: BTreeMap<MemberId, Instant>,
     /// The time by which the members have to join, or to ask for their assignments.
     pub(super) deadline: Option<Instant>,
-    pub(super) gathering: Option<Gathering>,
+    pub(super) initial_delay: Option<InitialDelay>,
 }
 
 /// The time of a decision, and what follows from it.

@@ -9,13 +9,13 @@ use tokio::sync::oneshot;
 use crate::groups::kafka_calls::{KafkaReply, KafkaResult};
 
 #[derive(Debug, Default)]
-pub(crate) struct Waiting {
+pub(crate) struct PendingReplies {
     requests: HashMap<(GroupId, MemberId), oneshot::Sender<KafkaResult>>,
     /// Replies whose records are not acknowledged yet.
     decided: Vec<(oneshot::Sender<KafkaResult>, KafkaResult)>,
 }
 
-impl Waiting {
+impl PendingReplies {
     /// Lets a request wait, in place of an earlier one of the member.
     pub(crate) fn add(&mut self, group: &GroupId, member: MemberId) -> KafkaReply {
         self.decide(group, member.clone(), Err(MemberError::Rebalancing));

@@ -10,14 +10,14 @@ use crate::groups::kafka_calls::{KafkaMember, MemberProtocol};
 use crate::groups::state::{Group, GroupSubscription, Ownership};
 
 /// A Kafka client that gets its partitions from the coordinator.
-pub(super) struct Found<'g> {
+pub(super) struct FoundMember<'g> {
     pub(super) id: MemberId,
     pub(super) group: &'g Group,
     pub(super) subscription: &'g GroupSubscription,
     pub(super) ownership: &'g Ownership,
 }
 
-impl Found<'_> {
+impl FoundMember<'_> {
     fn stale(&self, is_transactional: bool) -> MemberError {
         let is_classic = self.subscription.protocol == MemberProtocol::Classic;
         if is_classic || is_transactional { MemberError::IllegalGeneration } else { MemberError::StaleEpoch }
@@ -26,14 +26,14 @@ impl Found<'_> {
 
 impl GroupCoordinator {
     /// Finds a member that has not left, whatever epoch the request has.
-    pub(super) fn find(&self, id: &GroupId, named: &KafkaMember) -> Result<Found<'_>, MemberError> {
+    pub(super) fn find(&self, id: &GroupId, named: &KafkaMember) -> Result<FoundMember<'_>, MemberError> {
         let group = self.groups.get(id).ok_or_else(|| named.unknown())?;
         let id = named.id(|instance| group.holder(instance))?;
         let subscription = group.subscriptions.get(&id).filter(|subscription| !subscription.protocol.is_http());
-        let ownership = group.ownerships.get(&id).filter(|ownership| !ownership.is_held());
+        let ownership = group.ownerships.get(&id).filter(|ownership| !ownership.is_away());
 
         let (subscription, ownership) = subscription.zip(ownership).ok_or_else(|| named.unknown())?;
-        Ok(Found { id, group, subscription, ownership })
+        Ok(FoundMember { id, group, subscription, ownership })
     }
 
     /// Checks that a Kafka client may commit offsets. At a barrier, this counts as a heartbeat.

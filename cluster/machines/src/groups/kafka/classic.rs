@@ -8,7 +8,7 @@ use tidegate_model::security::principal::Principal;
 use tidegate_types::{GroupId, MemberId, cluster_config};
 use tokio::time::Instant;
 
-use crate::groups::all_groups::{CHECK_INTERVAL, GroupCoordinator, STALL, Step};
+use crate::groups::all_groups::{CHECK_INTERVAL, CallBatch, GroupCoordinator, STALL};
 use crate::groups::barrier::{Barrier, Phase, Progress};
 use crate::groups::kafka_calls::{ClassicJoin, ClassicSync, KafkaMember, KafkaReply};
 use crate::groups::log_record::GroupRecord;
@@ -24,7 +24,7 @@ impl GroupCoordinator {
 
     pub(super) fn join_barrier(
         &mut self,
-        step: &mut Step,
+        batch: &mut CallBatch,
         id: &GroupId,
         member: MemberId,
         join: ClassicJoin,
@@ -32,25 +32,25 @@ impl GroupCoordinator {
     ) -> Result<KafkaReply, Error> {
         let bytes = COPIES * self.barrier(id).unwrap_or(&mut Barrier::default()).check_join(&join)?;
         let delay = cluster_config::initial_rebalance_delay(self.image.config.as_ref());
-        self.with_growth(step, id, &Growth { caller, is_join: true, bytes }, |groups, step| {
+        self.with_growth(batch, id, &Growth { caller, is_join: true, bytes }, |groups, batch| {
             // A new barrier is stored without its first member, which may never learn its id.
             if groups.barrier(id).is_none() {
-                groups.change_barrier(step, id, |_, _| {});
+                groups.change_barrier(batch, id, |_, _| {});
             }
-            Ok(groups.change_barrier(step, id, |barrier, progress| barrier.join(join, member, delay, progress)))
+            Ok(groups.change_barrier(batch, id, |barrier, progress| barrier.join(join, member, delay, progress)))
         })
     }
 
     pub(super) fn sync_barrier(
         &mut self,
-        step: &mut Step,
+        batch: &mut CallBatch,
         id: &GroupId,
         sync: ClassicSync,
         caller: Option<Principal>,
     ) -> Result<KafkaReply, Error> {
-        let (member, more) = self.barrier(id).ok_or_else(|| sync.member.unknown())?.check_sync(&sync, step.now)?;
-        self.with_growth(step, id, &Growth { caller, is_join: false, bytes: COPIES * more }, |groups, step| {
-            Ok(groups.change_barrier(step, id, |barrier, progress| barrier.sync(member, sync, progress)))
+        let (member, more) = self.barrier(id).ok_or_else(|| sync.member.unknown())?.check_sync(&sync, batch.now)?;
+        self.with_growth(batch, id, &Growth { caller, is_join: false, bytes: COPIES * more }, |groups, batch| {
+            Ok(groups.change_barrier(batch, id, |barrier, progress| barrier.sync(member, sync, progress)))
         })
     }
 
@@ -66,10 +66,10 @@ impl GroupCoordinator {
     }
 
     /// Removes a member from the group's barrier. Returns whether it was there.
-    pub(crate) fn leave_barrier(&mut self, step: &mut Step, id: &GroupId, member: &MemberId) -> bool {
+    pub(crate) fn leave_barrier(&mut self, batch: &mut CallBatch, id: &GroupId, member: &MemberId) -> bool {
         let is_known = self.barrier(id).is_some_and(|barrier| barrier.knows(member));
         if is_known {
-            self.change_barrier(step, id, |barrier, progress| barrier.leave(member, progress));
+            self.change_barrier(batch, id, |barrier, progress| barrier.leave(member, progress));
         }
         is_known
     }
@@ -77,12 +77,12 @@ impl GroupCoordinator {
     /// Changes the barrier of a group, which gets one if it has none. Returns the reply to the request that waits.
     pub(super) fn change_barrier(
         &mut self,
-        step: &mut Step,
+        batch: &mut CallBatch,
         id: &GroupId,
         decide: impl FnOnce(&mut Barrier, &mut Progress),
     ) -> KafkaReply {
-        let mut progress = Progress::at(step.now);
-        let next_check = self.change(id, step, |change| {
+        let mut progress = Progress::at(batch.now);
+        let next_check = self.change(id, batch, |change| {
             let epoch = change.group.epoch;
             let barrier = change.group.barrier.get_or_insert_with(|| {
                 progress.must_store = true;
@@ -99,7 +99,7 @@ impl GroupCoordinator {
         });
         self.next_barrier_check = self.next_barrier_check.into_iter().chain(next_check).min();
         if progress.must_store {
-            self.store_barrier(step, id);
+            self.store_barrier(batch, id);
         }
 
         let reply = progress.waits.map_or(KafkaReply::Done, |member| self.waiting.add(id, member));
@@ -109,31 +109,31 @@ impl GroupCoordinator {
         reply
     }
 
-    fn store_barrier(&mut self, step: &mut Step, id: &GroupId) {
+    fn store_barrier(&mut self, batch: &mut CallBatch, id: &GroupId) {
         let image = Arc::clone(&self.image);
-        let wall = step.wall;
-        self.change(id, step, |change| {
+        let wall = batch.wall;
+        self.change(id, batch, |change| {
             change.emit(GroupRecord::Barrier(change.group.barrier.as_ref().map(|it| it.stored(wall).into())));
             change.follow_members(&image, wall);
         });
     }
 
     /// Ends a replay. If the log ends within a conversion, the barrier wins.
-    pub(crate) fn begin_barriers(&mut self, step: &mut Step) {
+    pub(crate) fn begin_barriers(&mut self, batch: &mut CallBatch) {
         let classic = self.groups.iter().filter_map(|(id, group)| {
-            Some((id.clone(), Barrier::load(group.generation.as_ref()?, group.epoch.unwrap_or(0), step.now)))
+            Some((id.clone(), Barrier::load(group.generation.as_ref()?, group.epoch.unwrap_or(0), batch.now)))
         });
         for (id, barrier) in classic.collect::<Vec<_>>() {
             self.next_barrier_check = self.next_barrier_check.into_iter().chain(barrier.next_check()).min();
-            self.change(&id, step, |change| {
+            self.change(&id, batch, |change| {
                 change.group.barrier = Some(barrier.into());
                 change.remove_all();
             });
         }
     }
 
-    pub(crate) fn expire_barriers(&mut self, step: &mut Step) {
-        let now = step.now;
+    pub(crate) fn expire_barriers(&mut self, batch: &mut CallBatch) {
+        let now = batch.now;
         let Some(check) = self.next_barrier_check.filter(|at| *at <= now) else { return };
 
         let mut due = Vec::new();
@@ -147,7 +147,7 @@ impl GroupCoordinator {
         }
         for group in due {
             let _span = tracing::info_span!("barrier", %group).entered();
-            self.change_barrier(step, &group, Barrier::expire);
+            self.change_barrier(batch, &group, Barrier::expire);
         }
 
         let earliest = self.groups.values().filter_map(|group| group.barrier.as_ref()?.next_check()).min();

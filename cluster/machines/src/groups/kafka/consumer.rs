@@ -7,7 +7,7 @@ use tidegate_model::error::{Error, MemberError};
 use tidegate_model::security::principal::Principal;
 use tidegate_types::{GroupId, MemberId};
 
-use crate::groups::all_groups::{GroupCoordinator, Step};
+use crate::groups::all_groups::{CallBatch, GroupCoordinator};
 use crate::groups::assignor::Assignment;
 use crate::groups::kafka_calls::{ConsumerHeartbeat, ConsumerState, KafkaMember, MemberProtocol};
 use crate::groups::membership::{GroupChange, MemberEpoch};
@@ -20,14 +20,14 @@ const MEMBER_BYTES_MAX: usize = 4 << 20;
 impl GroupCoordinator {
     pub(super) fn consumer_heartbeat(
         &mut self,
-        step: &mut Step,
+        batch: &mut CallBatch,
         id: &GroupId,
         mut beat: ConsumerHeartbeat,
         caller: Option<Principal>,
     ) -> Result<ConsumerState, Error> {
         let named = beat.member.clone();
         if named.generation < ConsumerHeartbeat::JOIN {
-            self.leave_consumer(step, id, &named)?;
+            self.leave_consumer(batch, id, &named)?;
             return Ok(ConsumerState { epoch: named.generation, heartbeat_interval: Duration::ZERO, assignment: None });
         }
 
@@ -42,9 +42,9 @@ impl GroupCoordinator {
         });
 
         let config = self.image.group_config(id);
-        self.subscribe(step, (id, &member), &updated(before, beat, config.session_timeout), is_new, caller)?;
+        self.subscribe(batch, (id, &member), &updated(before, beat, config.session_timeout), is_new, caller)?;
         if !is_new {
-            self.change(id, step, |change| change.report(&member, named.generation, owned.as_ref()));
+            self.change(id, batch, |change| change.report(&member, named.generation, owned.as_ref()));
         }
 
         let now = self.find(id, &named)?.ownership;
@@ -54,7 +54,7 @@ impl GroupCoordinator {
             heartbeat_interval: config.heartbeat_interval,
             assignment: has_news.then(|| self.assigned_topics(&now.assigned)),
         };
-        self.renew(step.now, id, &member, !now.revoking.is_empty());
+        self.renew(batch.now, id, &member, !now.revoking.is_empty());
         Ok(state)
     }
 
@@ -72,19 +72,20 @@ impl GroupCoordinator {
         Ok((found.subscription.clone(), found.ownership.assigned.clone()))
     }
 
-    fn leave_consumer(&mut self, step: &mut Step, id: &GroupId, named: &KafkaMember) -> Result<(), MemberError> {
+    fn leave_consumer(&mut self, batch: &mut CallBatch, id: &GroupId, named: &KafkaMember) -> Result<(), MemberError> {
         let group = self.groups.get(id).ok_or_else(|| named.unknown())?;
         let member = named.id(|instance| group.holder(instance))?;
-        let holds = named.generation == ConsumerHeartbeat::HOLD;
+        let keeps_partitions = named.generation == ConsumerHeartbeat::STATIC_LEAVE;
 
-        let was_there = if holds { self.hold(step, id, &member) } else { self.leave(step, id, &member) };
+        let was_there =
+            if keeps_partitions { self.mark_away(batch, id, &member) } else { self.leave(batch, id, &member) };
         if was_there { Ok(()) } else { Err(named.unknown()) }
     }
 
     /// Stores what a Kafka client subscribes to. If it `is_new`, it uses no partition.
     pub(super) fn subscribe(
         &mut self,
-        step: &mut Step,
+        batch: &mut CallBatch,
         (id, member): (&GroupId, &MemberId),
         subscription: &GroupSubscription,
         is_new: bool,
@@ -105,10 +106,10 @@ impl GroupCoordinator {
         let growth = Growth { caller, is_join: true, bytes: bytes.max(usize::from(!is_same)) };
 
         let image = Arc::clone(&self.image);
-        let wall = step.wall;
-        self.with_growth(step, id, &growth, |groups, step| {
-            groups.end_barrier(step, id)?;
-            groups.change(id, step, |change| {
+        let wall = batch.wall;
+        self.with_growth(batch, id, &growth, |groups, batch| {
+            groups.end_barrier(batch, id)?;
+            groups.change(id, batch, |change| {
                 if is_new {
                     change.join(member, subscription.clone(), &image)?;
                 } else {

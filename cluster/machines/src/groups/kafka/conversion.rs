@@ -8,7 +8,7 @@ use tidegate_model::error::MemberError;
 use tidegate_model::metadata::image::MetadataImage;
 use tidegate_types::{GroupId, MemberId};
 
-use crate::groups::all_groups::{GroupCoordinator, Step};
+use crate::groups::all_groups::{CallBatch, GroupCoordinator};
 use crate::groups::assignor::Assignment;
 use crate::groups::barrier::consumer_protocol::ConsumerAssignment;
 use crate::groups::barrier::{Barrier, Participant};
@@ -27,7 +27,7 @@ impl GroupCoordinator {
     ///
     /// # Errors
     /// [`MemberError::AssignedByClients`]. Nothing was changed.
-    pub(crate) fn end_barrier(&mut self, step: &mut Step, id: &GroupId) -> Result<(), MemberError> {
+    pub(crate) fn end_barrier(&mut self, batch: &mut CallBatch, id: &GroupId) -> Result<(), MemberError> {
         let Some(barrier) = self.groups.get(id).and_then(|group| group.barrier.as_ref()) else { return Ok(()) };
         let converted = convert(barrier, &self.image).ok_or(MemberError::AssignedByClients)?;
         for member in barrier.members.keys() {
@@ -35,7 +35,7 @@ impl GroupCoordinator {
         }
 
         let members: Vec<_> = converted.iter().map(|converted| converted.member.clone()).collect();
-        self.change(id, step, |change| {
+        self.change(id, batch, |change| {
             for Converted { member, subscription, ownership } in converted {
                 change.emit(GroupRecord::Subscription { member: member.clone(), value: Some(subscription) });
                 change.emit(GroupRecord::Target { member: member.clone(), value: Some(ownership.assigned.clone()) });
@@ -44,13 +44,13 @@ impl GroupCoordinator {
             change.emit(GroupRecord::Barrier(None));
         });
         for member in members {
-            self.renew(step.now, id, &member, false);
+            self.renew(batch.now, id, &member, false);
         }
         Ok(())
     }
 
     /// Lets the members assign again, if all of them are classic and fit into one record.
-    pub(crate) fn return_to_barrier(&mut self, step: &mut Step, id: &GroupId) {
+    pub(crate) fn return_to_barrier(&mut self, batch: &mut CallBatch, id: &GroupId) {
         let Some(group) = self.groups.get(id).filter(|group| !group.subscriptions.is_empty()) else { return };
         if group.subscriptions.values().any(|subscription| subscription.protocol != MemberProtocol::Classic) {
             return;
@@ -58,16 +58,16 @@ impl GroupCoordinator {
 
         let mut members = BTreeMap::new();
         for (member, subscription) in &group.subscriptions {
-            let Some(ownership) = group.ownerships.get(member).filter(|it| !it.is_held()) else { continue };
+            let Some(ownership) = group.ownerships.get(member).filter(|it| !it.is_away()) else { continue };
             let assignment = ConsumerAssignment::encode(&self.assigned_topics(&ownership.assigned));
-            let participant = Participant::new(classic(subscription), assignment, Some(ownership.epoch), step.now);
+            let participant = Participant::new(classic(subscription), assignment, Some(ownership.epoch), batch.now);
             members.insert(member.clone(), participant);
         }
 
-        let next = Barrier::preparing(CONSUMER.to_owned(), group.epoch.unwrap_or(0), members, step.now);
+        let next = Barrier::preparing(CONSUMER.to_owned(), group.epoch.unwrap_or(0), members, batch.now);
         if next.check_room(0).is_ok() {
-            self.change_barrier(step, id, |barrier, _| *barrier = next);
-            self.change(id, step, |change| change.remove_all());
+            self.change_barrier(batch, id, |barrier, _| *barrier = next);
+            self.change(id, batch, |change| change.remove_all());
         }
     }
 }

@@ -62,7 +62,7 @@ impl GroupCoordinator {
             ConsumerHeartbeat { member, client_id, client_host, rack, topics, topic_regex, ..Default::default() };
 
         let target = group.targets.get(id).map(|target| self.assigned_topics(target)).unwrap_or_default();
-        let assignment = if ownership.is_held() { target.clone() } else { self.assigned_topics(&ownership.assigned) };
+        let assignment = if ownership.is_away() { target.clone() } else { self.assigned_topics(&ownership.assigned) };
         ConsumerDescription { stated, protocol: to.protocol, assignment, target }
     }
 
@@ -78,7 +78,7 @@ impl GroupCoordinator {
                 subscription: participant.member.subscribed_to(&wanted.unwrap_or_default()),
                 assignment: self.partition_names(&given.unwrap_or_default().partitions),
                 revoking: Vec::new(),
-                is_held: false,
+                is_away: false,
                 chosen_assignor: barrier.protocol_of(participant).map(|protocol| protocol.name.clone()),
             }
         };

@@ -8,8 +8,8 @@ use tidegate_model::security::principal::Principal;
 use tidegate_types::{Assignor, GroupId, MemberId};
 use tokio::time::Instant;
 
-use super::checks::Found;
-use crate::groups::all_groups::{GroupCoordinator, Step};
+use super::checks::FoundMember;
+use crate::groups::all_groups::{CallBatch, GroupCoordinator};
 use crate::groups::barrier::consumer_protocol::{ConsumerAssignment, ConsumerSubscription};
 use crate::groups::kafka_calls::{
     CONSUMER, ClassicJoin, ClassicJoined, ClassicMember, ClassicProtocol, ClassicSync, ClassicSynced, KafkaMember,
@@ -61,7 +61,7 @@ impl Group {
 impl GroupCoordinator {
     pub(super) fn join_mixed(
         &mut self,
-        step: &mut Step,
+        batch: &mut CallBatch,
         id: &GroupId,
         member: MemberId,
         join: &ClassicJoin,
@@ -79,16 +79,16 @@ impl GroupCoordinator {
             Err(error) if !join.member_id.is_empty() => return Err(error.into()),
             found => found.ok().map(|found| found.ownership.epoch),
         };
-        self.subscribe(step, (id, &member), &join.member.subscribed_to(&wanted), epoch.is_none(), caller)?;
+        self.subscribe(batch, (id, &member), &join.member.subscribed_to(&wanted), epoch.is_none(), caller)?;
         if let Some(epoch) = epoch {
-            self.change(id, step, |change| change.report(&member, epoch, Some(&wanted.owned)));
+            self.change(id, batch, |change| change.report(&member, epoch, Some(&wanted.owned)));
         }
 
         let now = self.find(id, &named)?.ownership;
         let generation = now.epoch;
-        self.renew(step.now, id, &member, !now.revoking.is_empty());
+        self.renew(batch.now, id, &member, !now.revoking.is_empty());
         // A static member may have replaced the last member of another protocol.
-        self.return_to_barrier(step, id);
+        self.return_to_barrier(batch, id);
 
         Ok(KafkaReply::Joined(ClassicJoined {
             member,
@@ -106,7 +106,7 @@ impl GroupCoordinator {
         id: &GroupId,
         sync: ClassicSync,
     ) -> Result<KafkaReply, MemberError> {
-        let Found { id: member, subscription, ownership, .. } = self.find_classic(id, &sync.member)?;
+        let FoundMember { id: member, subscription, ownership, .. } = self.find_classic(id, &sync.member)?;
         let has_type = sync.protocol_type.is_none_or(|name| name == CONSUMER);
         if !has_type || sync.protocol.as_ref().is_some_and(|name| !subscription.offers(name)) {
             return Err(MemberError::InconsistentProtocol);
@@ -123,7 +123,7 @@ impl GroupCoordinator {
         id: &GroupId,
         named: &KafkaMember,
     ) -> Result<KafkaReply, MemberError> {
-        let Found { id: member, group, ownership, .. } = self.find_classic(id, named)?;
+        let FoundMember { id: member, group, ownership, .. } = self.find_classic(id, named)?;
         // Back at a barrier, sticky assignors distrust the partitions of a member with an old generation.
         let is_behind = named.generation != group.target_epoch;
         let must_join = is_behind || !ownership.revoking.is_empty() || group.has_news(&member);
@@ -132,7 +132,7 @@ impl GroupCoordinator {
         if must_join { Err(MemberError::Rebalancing) } else { Ok(KafkaReply::Done) }
     }
 
-    fn find_classic(&self, id: &GroupId, named: &KafkaMember) -> Result<Found<'_>, MemberError> {
+    fn find_classic(&self, id: &GroupId, named: &KafkaMember) -> Result<FoundMember<'_>, MemberError> {
         match self.find(id, named)? {
             found if found.subscription.protocol != MemberProtocol::Classic => Err(named.unknown()),
             found if !found.ownership.accepts(named.generation) => Err(MemberError::IllegalGeneration),

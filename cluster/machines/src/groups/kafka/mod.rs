@@ -24,7 +24,7 @@ use tidegate_model::security::Credential;
 use tidegate_model::security::principal::Principal;
 use tidegate_types::{GroupId, MemberId};
 
-use super::all_groups::{GroupCoordinator, Step};
+use super::all_groups::{CallBatch, GroupCoordinator};
 use super::kafka_calls::{KafkaCall, KafkaMember, KafkaReply};
 
 impl KafkaCall {
@@ -44,7 +44,7 @@ impl GroupCoordinator {
     /// Decides a call of a Kafka client.
     pub(super) fn decide_kafka(
         &mut self,
-        step: &mut Step,
+        batch: &mut CallBatch,
         id: &GroupId,
         call: KafkaCall,
         caller: Option<Principal>,
@@ -55,18 +55,18 @@ impl GroupCoordinator {
                 let member = if join.member_id.is_empty() { Ok(new_id) } else { MemberId::new(&join.member_id) };
                 let member = member.map_err(|_| MemberError::Unnamed)?;
                 if is_mixed {
-                    return self.join_mixed(step, id, member, &join, caller);
+                    return self.join_mixed(batch, id, member, &join, caller);
                 }
-                self.join_barrier(step, id, member, join, caller)
+                self.join_barrier(batch, id, member, join, caller)
             }
-            KafkaCall::Sync(sync) if is_mixed => Ok(self.sync_mixed(step.now, id, sync)?),
-            KafkaCall::Sync(sync) => self.sync_barrier(step, id, sync, caller),
-            KafkaCall::Heartbeat(named) if is_mixed => Ok(self.heartbeat_mixed(step.now, id, &named)?),
-            KafkaCall::Heartbeat(named) => Ok(self.heartbeat_barrier(step.now, id, &named)?),
+            KafkaCall::Sync(sync) if is_mixed => Ok(self.sync_mixed(batch.now, id, sync)?),
+            KafkaCall::Sync(sync) => self.sync_barrier(batch, id, sync, caller),
+            KafkaCall::Heartbeat(named) if is_mixed => Ok(self.heartbeat_mixed(batch.now, id, &named)?),
+            KafkaCall::Heartbeat(named) => Ok(self.heartbeat_barrier(batch.now, id, &named)?),
             KafkaCall::Leave(all) => {
-                Ok(KafkaReply::Left(all.iter().map(|named| self.leave_named(step, id, named)).collect()))
+                Ok(KafkaReply::Left(all.iter().map(|named| self.leave_named(batch, id, named)).collect()))
             }
-            KafkaCall::Consumer(beat) => self.consumer_heartbeat(step, id, beat, caller).map(KafkaReply::Consumer),
+            KafkaCall::Consumer(beat) => self.consumer_heartbeat(batch, id, beat, caller).map(KafkaReply::Consumer),
             KafkaCall::Describe => Ok(KafkaReply::Described(self.describe_for_kafka(id))),
         }
     }
@@ -85,25 +85,25 @@ impl GroupCoordinator {
     }
 
     /// Removes the members of any protocol whose credential was revoked, and forgets those that have left.
-    pub(super) fn remove_revoked(&mut self, step: &mut Step) {
+    pub(super) fn remove_revoked(&mut self, batch: &mut CallBatch) {
         for ((group, member), credential) in std::mem::take(&mut self.credentials) {
-            if !step.is_revoked(Some(&credential)) {
+            if !batch.is_revoked(Some(&credential)) {
                 self.note_credential(&group, member, Some(credential));
                 continue;
             }
-            if self.leave(step, &group, &member) {
+            if self.leave(batch, &group, &member) {
                 tracing::info!(%group, %member, "the credential of a member was revoked, so it leaves its group");
             }
         }
     }
 
     /// Removes a member of any protocol. An administrator names a static member by its instance id alone.
-    fn leave_named(&mut self, step: &mut Step, id: &GroupId, named: &KafkaMember) -> Result<(), MemberError> {
+    fn leave_named(&mut self, batch: &mut CallBatch, id: &GroupId, named: &KafkaMember) -> Result<(), MemberError> {
         let group = self.groups.get(id).ok_or_else(|| named.unknown())?;
         let member = match named.instance_id.as_ref().filter(|_| named.member_id.is_empty()) {
             Some(instance) => group.holder(instance).cloned().ok_or(MemberError::Unnamed)?,
             None => named.id(|instance| group.holder(instance))?,
         };
-        if self.leave(step, id, &member) { Ok(()) } else { Err(MemberError::Unknown(member)) }
+        if self.leave(batch, id, &member) { Ok(()) } else { Err(MemberError::Unknown(member)) }
     }
 }

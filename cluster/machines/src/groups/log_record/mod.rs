@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidegate_model::marker::Marker;
 use tidegate_model::security::principal::Principal;
 use tidegate_types::{
-    Assignor, GroupId, LeaderEpoch, MemberId, Offset, PartitionIndex, ProducerStamp, Timestamp, TopicId, TopicName,
+    Assignor, GroupId, LeaderEpoch, MemberId, Offset, PartitionIndex, ProducerSequence, Timestamp, TopicId, TopicName,
 };
 
 use super::assignor::Assignment;
@@ -70,7 +70,7 @@ pub enum LogEntry {
     Plain(GroupId, GroupRecord),
     /// An offset in the step of a transaction with this number.
     Pending {
-        stamp: ProducerStamp,
+        producer_sequence: ProducerSequence,
         number: u32,
         group: GroupId,
         record: GroupRecord,
@@ -241,7 +241,7 @@ fn decode_target_epoch(value: Option<Reader<'_>>) -> Result<GroupRecord, WireErr
     Ok(GroupRecord::TargetEpoch { value: Some(epoch), awaited })
 }
 
-fn encode_offset(offset: &CommittedOffset, step: u32) -> Vec<u8> {
+fn encode_offset(offset: &CommittedOffset, batch: u32) -> Vec<u8> {
     let mut value = Writer::new(OFFSET_VERSION);
     value.i64(offset.as_committed());
     value.i32(offset.leader_epoch.map_or(-1, LeaderEpoch::get));
@@ -249,7 +249,7 @@ fn encode_offset(offset: &CommittedOffset, step: u32) -> Vec<u8> {
     value.i64(offset.committed_at.millis());
     let mut tags = vec![(TOPIC_ID_TAG, offset.topic_id.get().as_bytes().to_vec())];
     tags.extend(offset.dropped_at.map(|at| (DROPPED_AT_TAG, at.millis().to_be_bytes().to_vec())));
-    tags.extend((step > 0).then(|| (STEP_TAG, step.to_be_bytes().to_vec())));
+    tags.extend((batch > 0).then(|| (STEP_TAG, batch.to_be_bytes().to_vec())));
     tags.extend(offset.kafka_offset.map(|_| (FROM_KAFKA_TAG, Vec::new())));
     value.tags(&tags);
     value.finish()
@@ -259,7 +259,7 @@ fn encode_offset(offset: &CommittedOffset, step: u32) -> Vec<u8> {
 pub(super) fn decode_step(value: &[u8]) -> Result<u32, WireError> {
     let mut value = Reader::new(value);
     let _version = value.i16()?;
-    decode_offset(value).map(|(_, step)| step)
+    decode_offset(value).map(|(_, batch)| batch)
 }
 
 fn decode_offset(mut value: Reader<'_>) -> Result<(CommittedOffset, u32), WireError> {
@@ -269,7 +269,7 @@ fn decode_offset(mut value: Reader<'_>) -> Result<(CommittedOffset, u32), WireEr
     let committed_at = Timestamp::from_millis(value.i64()?);
     let mut topic_id = None;
     let mut dropped_at = None;
-    let mut step = 0;
+    let mut batch = 0;
     let mut kafka_offset = None;
     value.tags(|tag, mut field| {
         if tag == TOPIC_ID_TAG {
@@ -279,7 +279,7 @@ fn decode_offset(mut value: Reader<'_>) -> Result<(CommittedOffset, u32), WireEr
         } else if tag == FROM_KAFKA_TAG {
             kafka_offset = Some(number);
         } else if tag == STEP_TAG {
-            step = field.i32()?.cast_unsigned();
+            batch = field.i32()?.cast_unsigned();
         }
         Ok(())
     })?;
@@ -287,7 +287,7 @@ fn decode_offset(mut value: Reader<'_>) -> Result<(CommittedOffset, u32), WireEr
     let topic_id = topic_id.ok_or(WireError::OutOfRange)?;
     Ok((
         CommittedOffset { next_offset, leader_epoch, metadata, committed_at, topic_id, dropped_at, kafka_offset },
-        step,
+        batch,
     ))
 }
 

@@ -22,7 +22,7 @@ use tidegate_types::{
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::all_groups::{GroupCoordinator, Step};
+use super::all_groups::{CallBatch, GroupCoordinator};
 use super::log_record::{GroupRecord, LogEntry, decode, encode};
 use super::member_state::{MemberState, Position};
 use super::membership::MemberEpoch;
@@ -51,7 +51,7 @@ enum Act {
     Leave {
         member: usize,
         /// Its partitions are kept for it.
-        is_held: bool,
+        is_away: bool,
     },
     /// All members that do not call for this long are removed.
     Pass {
@@ -68,7 +68,7 @@ fn acts() -> impl Strategy<Value = Vec<Act>> {
         2 => (member.clone(), prop::bool::weighted(0.2)).prop_map(|(member, is_lost)| Act::Join { member, is_lost }),
         12 => (member.clone(), prop::bool::weighted(0.2)).prop_map(|(member, is_lost)| Act::Call { member, is_lost }),
         2 => (member.clone(), 0..6_usize).prop_map(|(member, age)| Act::Late { member, age }),
-        1 => (member, any::<bool>()).prop_map(|(member, is_held)| Act::Leave { member, is_held }),
+        1 => (member, any::<bool>()).prop_map(|(member, is_away)| Act::Leave { member, is_away }),
         1 => (1..50_u64).prop_map(|seconds| Act::Pass { seconds }),
         1 => Just(Act::Grow),
         1 => Just(Act::Fail),
@@ -106,7 +106,7 @@ fn image(partitions: u32) -> Arc<MetadataImage> {
         partition_epoch: 0,
         eligible: Vec::new(),
         moving: None,
-        evidence: Default::default(),
+        election: Default::default(),
         replicas: vec![node],
         in_sync: vec![node],
         leader: Some(node),
@@ -151,8 +151,8 @@ fn member(index: usize) -> MemberId {
 }
 
 /// The records of a step without transactions.
-fn plain(step: &Step) -> impl Iterator<Item = (&GroupId, &GroupRecord)> {
-    step.records.iter().map(|entry| match entry {
+fn plain(batch: &CallBatch) -> impl Iterator<Item = (&GroupId, &GroupRecord)> {
+    batch.records.iter().map(|entry| match entry {
         LogEntry::Plain(group, record) => (group, record),
         other => panic!("{other:?}"),
     })
@@ -170,14 +170,14 @@ impl Simulation {
             committed: BTreeMap::new(),
         };
         let image = image(simulation.partitions);
-        simulation.step(|coordinator, step| coordinator.begin(image, step));
+        simulation.in_batch(|coordinator, batch| coordinator.begin(image, batch));
         simulation
     }
 
-    fn step<T>(&mut self, act: impl FnOnce(&mut GroupCoordinator, &mut Step) -> T) -> T {
-        let mut step = Step::new(self.now, Timestamp::from_millis(1));
-        let result = act(&mut self.coordinator, &mut step);
-        self.log.extend(plain(&step).map(|(group, record)| encode(group, record)));
+    fn in_batch<T>(&mut self, act: impl FnOnce(&mut GroupCoordinator, &mut CallBatch) -> T) -> T {
+        let mut batch = CallBatch::new(self.now, Timestamp::from_millis(1));
+        let result = act(&mut self.coordinator, &mut batch);
+        self.log.extend(plain(&batch).map(|(group, record)| encode(group, record)));
         result
     }
 
@@ -190,7 +190,7 @@ impl Simulation {
         }
 
         let image = image(self.partitions);
-        self.step(|coordinator, step| coordinator.begin(image, step));
+        self.in_batch(|coordinator, batch| coordinator.begin(image, batch));
         before
     }
 
@@ -232,9 +232,9 @@ impl Simulation {
     ) -> Result<MemberState, MemberError> {
         let group = self.group.clone();
         let member = member(index);
-        self.step(|coordinator, step| {
+        self.in_batch(|coordinator, batch| {
             coordinator.call(
-                step,
+                batch,
                 (&group, &member),
                 presented,
                 (positions, &|_, _, at| at.next_offset),
@@ -249,8 +249,8 @@ impl Simulation {
                 let group = self.group.clone();
                 let member = member(index);
                 self.restart(index);
-                let answer = self.step(|coordinator, step| {
-                    coordinator.join(step, (&group, &member), None, &subscription(index), &[])
+                let answer = self.in_batch(|coordinator, batch| {
+                    coordinator.join(batch, (&group, &member), None, &subscription(index), &[])
                 });
                 if !is_lost {
                     self.receive(index, answer);
@@ -285,27 +285,27 @@ impl Simulation {
                 let is_current = owned.as_ref().is_some_and(|owned| owned.accepts(presented.epoch));
                 assert_eq!(self.call(index, presented, &positions).is_ok(), is_current, "{presented:?} {owned:?}");
             }
-            Act::Leave { member: index, is_held } => {
+            Act::Leave { member: index, is_away } => {
                 let group = self.group.clone();
                 let member = member(index);
                 self.restart(index);
-                self.step(|coordinator, step| match is_held {
-                    true => coordinator.hold(step, &group, &member),
-                    false => coordinator.leave(step, &group, &member),
+                self.in_batch(|coordinator, batch| match is_away {
+                    true => coordinator.mark_away(batch, &group, &member),
+                    false => coordinator.leave(batch, &group, &member),
                 });
             }
             Act::Pass { seconds } => {
                 let end = self.now + Duration::from_secs(seconds);
                 while let Some(check) = self.coordinator.next_check().filter(|check| *check <= end) {
                     self.now = check;
-                    self.step(|coordinator, step| coordinator.expire(step));
+                    self.in_batch(|coordinator, batch| coordinator.expire(batch));
                 }
                 self.now = end;
             }
             Act::Grow => {
                 self.partitions += 1;
                 let image = image(self.partitions);
-                self.step(|coordinator, step| coordinator.refresh(image, step));
+                self.in_batch(|coordinator, batch| coordinator.refresh(image, batch));
             }
             Act::Fail => {
                 let before = self.replace_coordinator();
@@ -357,10 +357,10 @@ impl Simulation {
         {
             return;
         }
-        let shares: Vec<usize> =
+        let per_member: Vec<usize> =
             self.clients.iter().filter(|client| client.presented.is_some()).map(|client| client.held.len()).collect();
-        assert_eq!(shares.iter().sum::<usize>(), self.partitions as usize, "{shares:?}");
-        assert!(shares.iter().max().unwrap() - shares.iter().min().unwrap() <= 1, "{shares:?}");
+        assert_eq!(per_member.iter().sum::<usize>(), self.partitions as usize, "{per_member:?}");
+        assert!(per_member.iter().max().unwrap() - per_member.iter().min().unwrap() <= 1, "{per_member:?}");
     }
 }
 

@@ -6,11 +6,11 @@ use tidegate_types::{GroupId, Offset, PartitionIndex, Timestamp, TopicName, Topi
 use tokio::time::Instant;
 
 use super::{id, image, member, subscription};
-use crate::groups::all_groups::{GroupCoordinator, Step};
+use crate::groups::all_groups::{CallBatch, GroupCoordinator};
 use crate::groups::{GroupCall, OffsetCommit};
 
-fn step() -> Step {
-    Step::new(Instant::now(), Timestamp::from_millis(0))
+fn batch() -> CallBatch {
+    CallBatch::new(Instant::now(), Timestamp::from_millis(0))
 }
 
 fn group(number: usize) -> GroupId {
@@ -57,7 +57,7 @@ fn members_and_offsets_are_limited() {
         let mut coordinator = GroupCoordinator::default();
         let mut fits = |call| {
             coordinator
-                .decide(&mut step(), call)
+                .decide(&mut batch(), call)
                 .map_err(|error| assert!(matches!(error, Error::Overloaded { .. })))
                 .is_ok()
         };
@@ -74,18 +74,18 @@ fn members_and_offsets_are_limited() {
 #[test]
 fn added_partitions_stop_at_the_limit() {
     let mut coordinator = GroupCoordinator::default();
-    coordinator.begin(image(1), &mut step());
+    coordinator.begin(image(1), &mut batch());
     for number in 0..32 {
-        coordinator.decide(&mut step(), commit("a", number)).unwrap();
+        coordinator.decide(&mut batch(), commit("a", number)).unwrap();
     }
 
-    coordinator.refresh(image(1_000), &mut step());
+    coordinator.refresh(image(1_000), &mut batch());
     assert_eq!(coordinator.groups.values().filter(|group| group.offsets.len() > 1).count(), 1);
 
     for number in 0..16 {
-        coordinator.decide(&mut step(), GroupCall::Delete { group: group(number) }).unwrap();
+        coordinator.decide(&mut batch(), GroupCall::Delete { group: group(number) }).unwrap();
     }
-    coordinator.expire(&mut step());
+    coordinator.expire(&mut batch());
     assert!(coordinator.groups.values().all(|group| group.offsets.len() == 1_000));
 }
 
@@ -93,7 +93,7 @@ fn added_partitions_stop_at_the_limit() {
 #[test]
 fn the_first_member_decides_the_owner() {
     let mut coordinator = GroupCoordinator::default();
-    let mut log = step();
+    let mut log = batch();
     coordinator.begin(image(1), &mut log);
     for (call, owner) in [
         (commit("admin", 0), "admin"),
@@ -109,7 +109,7 @@ fn the_first_member_decides_the_owner() {
 
     let mut next = GroupCoordinator::default();
     super::plain(&log).for_each(|(group, record)| next.apply(group.clone(), record, log.wall));
-    next.begin(image(1), &mut step());
+    next.begin(image(1), &mut batch());
     assert_eq!(next.memory, coordinator.memory);
     assert_eq!(next.memory.owners().count(), 2);
 }

@@ -14,7 +14,7 @@ use super::super::member_state::MemberTimeout;
 use super::super::membership::MemberEpoch;
 use super::super::state::GroupSubscription;
 use super::{Act, Simulation, id, image, member, subscription};
-use crate::groups::all_groups::{GroupCoordinator, Step};
+use crate::groups::all_groups::{CallBatch, GroupCoordinator};
 
 /// Members with instance ids, each of which calls until it has its partitions.
 struct Instances(Simulation);
@@ -24,11 +24,11 @@ impl Instances {
         let group = self.0.group.clone();
         let member = MemberId::new(name).unwrap();
         let subscription = GroupSubscription { instance_id: Some(instance.to_owned()), ..subscription(0) };
-        let state = self.0.step(|coordinator, step| {
+        let state = self.0.in_batch(|coordinator, batch| {
             if takes_over {
-                coordinator.take_over(step, (&group, &member), &subscription)?;
+                coordinator.take_over(batch, (&group, &member), &subscription)?;
             }
-            coordinator.join(step, (&group, &member), None, &subscription, &[])
+            coordinator.join(batch, (&group, &member), None, &subscription, &[])
         })?;
         Ok(state.owned.iter().map(|owned| owned.partition.get()).collect())
     }
@@ -39,16 +39,16 @@ impl Instances {
         let member = MemberId::new(name).unwrap();
         let ownership = &self.0.coordinator.groups[&group].ownerships.get(&member).cloned().unwrap_or_default();
         let presented = MemberEpoch { epoch: ownership.epoch.max(1), revocation: ownership.revocation };
-        let state = self.0.step(|coordinator, step| {
-            coordinator.call(step, (&group, &member), presented, (&[], &|_, _, at| at.next_offset), Duration::ZERO)
+        let state = self.0.in_batch(|coordinator, batch| {
+            coordinator.call(batch, (&group, &member), presented, (&[], &|_, _, at| at.next_offset), Duration::ZERO)
         })?;
         Ok(state.owned.iter().map(|owned| owned.partition.get()).collect())
     }
 
-    fn hold(&mut self, name: &str) {
+    fn mark_away(&mut self, name: &str) {
         let group = self.0.group.clone();
         let member = MemberId::new(name).unwrap();
-        assert!(self.0.step(|coordinator, step| coordinator.hold(step, &group, &member)));
+        assert!(self.0.in_batch(|coordinator, batch| coordinator.mark_away(batch, &group, &member)));
     }
 
     fn pass(&mut self, seconds: u64) {
@@ -72,25 +72,25 @@ fn instances_come_back() {
         }
         names.map(|name| group.call(name).unwrap())
     };
-    let shares = settled(&mut group, ["a", "b", "c"]);
-    assert!(shares.iter().all(|share| share.len() == 2), "{shares:?}");
+    let per_member = settled(&mut group, ["a", "b", "c"]);
+    assert!(per_member.iter().all(|assigned| assigned.len() == 2), "{per_member:?}");
 
-    group.hold("b");
+    group.mark_away("b");
     assert_eq!(group.call("b"), Err(MemberError::Unknown(MemberId::new("b").unwrap())), "it has left");
     group.pass(44);
-    assert_eq!((group.call("a").unwrap(), group.call("c").unwrap()), (shares[0].clone(), shares[2].clone()));
+    assert_eq!((group.call("a").unwrap(), group.call("c").unwrap()), (per_member[0].clone(), per_member[2].clone()));
     group.0.act(Act::Fail);
-    assert_eq!(group.join("new b", "b", false).unwrap(), shares[1], "at once");
-    assert_eq!(settled(&mut group, ["a", "new b", "c"]), shares);
+    assert_eq!(group.join("new b", "b", false).unwrap(), per_member[1], "at once");
+    assert_eq!(settled(&mut group, ["a", "new b", "c"]), per_member);
 
     assert_eq!(group.join("x", "c", false), Err(MemberError::InstanceInUse { member: MemberId::new("c").unwrap() }));
-    assert_eq!(group.call("c").unwrap(), shares[2], "a refused join changes nothing");
-    assert_eq!(group.join("x", "c", true).unwrap(), shares[2]);
+    assert_eq!(group.call("c").unwrap(), per_member[2], "a refused join changes nothing");
+    assert_eq!(group.join("x", "c", true).unwrap(), per_member[2]);
     assert_eq!(group.call("c"), Err(MemberError::Unknown(MemberId::new("c").unwrap())));
 
-    group.hold("x");
+    group.mark_away("x");
     group.pass(30);
-    assert_eq!(settled(&mut group, ["a", "new b", "a"])[1], shares[1]);
+    assert_eq!(settled(&mut group, ["a", "new b", "a"])[1], per_member[1]);
     group.pass(16);
     assert_eq!(settled(&mut group, ["a", "new b", "a"])[1].len(), 3, "nobody came back");
 }
@@ -114,8 +114,8 @@ fn members_commit_their_partitions() {
             OffsetCommit { partition: at, next_offset, leader_epoch: None, metadata: String::new(), expected },
         )];
         let group = simulation.group.clone();
-        let result =
-            simulation.step(|coordinator, step| coordinator.commit_offsets(step, (&group, by.as_ref()), &commits));
+        let result = simulation
+            .in_batch(|coordinator, batch| coordinator.commit_offsets(batch, (&group, by.as_ref()), &commits));
         result.map_err(|error| if let Error::Commit(error) = error { error } else { panic!("{error}") })
     };
     let own = || Some((member(0), presented));
@@ -140,20 +140,21 @@ fn unused_groups_expire() {
     let group = GroupId::new("g").unwrap();
     let begin = Instant::now();
     let at = |minute: u32| {
-        Step::new(begin + Duration::from_mins(minute.into()), Timestamp::from_millis(i64::from(minute) * MINUTE))
+        CallBatch::new(begin + Duration::from_mins(minute.into()), Timestamp::from_millis(i64::from(minute) * MINUTE))
     };
     let mut log = Vec::new();
-    let mut record = |step: Step| log.extend(super::plain(&step).map(|(_, record)| (record.clone(), step.wall)));
+    let mut record =
+        |batch: CallBatch| log.extend(super::plain(&batch).map(|(_, record)| (record.clone(), batch.wall)));
     let mut coordinator = GroupCoordinator::default();
     coordinator.begin(Arc::clone(&image), &mut at(0));
-    let mut step = at(0);
+    let mut batch = at(0);
     let lasting = GroupSubscription { session_timeout_ms: 1_800_000, ..subscription(0) };
-    coordinator.join(&mut step, (&group, &member(0)), None, &lasting, &[]).unwrap();
-    record(step);
-    let mut step = at(10);
-    coordinator.expire(&mut step);
-    assert!(coordinator.leave(&mut step, &group, &member(0)), "a member keeps its group");
-    record(step);
+    coordinator.join(&mut batch, (&group, &member(0)), None, &lasting, &[]).unwrap();
+    record(batch);
+    let mut batch = at(10);
+    coordinator.expire(&mut batch);
+    assert!(coordinator.leave(&mut batch, &group, &member(0)), "a member keeps its group");
+    record(batch);
 
     let mut next = GroupCoordinator::default();
     for (record, written) in &log {
@@ -162,9 +163,9 @@ fn unused_groups_expire() {
     next.begin(image, &mut at(14));
     next.expire(&mut at(14));
     assert_eq!(next.list().len(), 1);
-    let mut step = at(15);
-    next.expire(&mut step);
-    assert_eq!((next.list().len(), step.records.is_empty()), (0, false), "{:?}", step.records);
+    let mut batch = at(15);
+    next.expire(&mut batch);
+    assert_eq!((next.list().len(), batch.records.is_empty()), (0, false), "{:?}", batch.records);
 }
 
 /// A member expires after its session timeout. If the node was suspended, all members get their time again.
@@ -173,7 +174,7 @@ fn a_stalled_node_keeps_its_members() {
     let mut simulation = Simulation::new();
     simulation.act(Act::Join { member: 0, is_lost: false });
     simulation.now += Duration::from_secs(3_600);
-    simulation.step(|coordinator, step| coordinator.expire(step));
+    simulation.in_batch(|coordinator, batch| coordinator.expire(batch));
     simulation.act(Act::Pass { seconds: 44 });
     assert!(simulation.coordinator.groups[&simulation.group].subscriptions.contains_key(&member(0)));
     simulation.act(Act::Pass { seconds: 2 });
@@ -191,7 +192,7 @@ fn only_the_last_call_counts() {
     let id = member(0);
     let timeouts = [(calls[1], MemberTimeout::Processing), (calls[0], MemberTimeout::Session { wait: Duration::ZERO })];
     for (call, timeout) in timeouts {
-        simulation.step(|coordinator, step| coordinator.end_call(step, &group, &id, call, timeout)).unwrap();
+        simulation.in_batch(|coordinator, batch| coordinator.end_call(batch, &group, &id, call, timeout)).unwrap();
     }
     simulation.act(Act::Pass { seconds: 59 });
     assert!(simulation.call(0, presented, &[]).is_ok());

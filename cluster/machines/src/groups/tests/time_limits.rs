@@ -20,10 +20,10 @@ impl Simulation {
             match event {
                 "join" => self.act(Act::Join { member: 0, is_lost: false }),
                 "call" => call = self.call(0, self.clients[0].presented.unwrap(), &[]).unwrap().call,
-                "records" => self.step(|coordinator, step| {
-                    coordinator.end_call(step, &group, &member(0), call, MemberTimeout::Processing).unwrap()
+                "records" => self.in_batch(|coordinator, batch| {
+                    coordinator.end_call(batch, &group, &member(0), call, MemberTimeout::Processing).unwrap()
                 }),
-                "hold" => self.act(Act::Leave { member: 0, is_held: true }),
+                "away" => self.act(Act::Leave { member: 0, is_away: true }),
                 "move" => self.act(Act::Fail),
                 seconds => self.act(Act::Pass { seconds: seconds.parse().unwrap() }),
             }
@@ -44,7 +44,7 @@ fn a_new_coordinator_knows_the_time_limit() {
         ("join call records call 1 call 1 call 1 move", 45),
         ("join call records call 3 records move", 60),
         ("join call records call 1 records 3 move", 60),
-        ("join call records hold move", 45),
+        ("join call records away move", 45),
         ("join call move records", 60),
         ("join call move records move", 60),
     ] {
@@ -61,13 +61,14 @@ fn a_new_coordinator_knows_the_time_limit() {
 /// The records of a poll must not reach a member whose partitions another client may have by now.
 #[test]
 fn a_poll_ends_only_for_its_member() {
-    for events in ["join call hold", "join call join", "join call 1 44 2"] {
+    for events in ["join call away", "join call join", "join call 1 44 2"] {
         let mut simulation = Simulation::new();
         simulation.play(events);
 
         let group = simulation.group.clone();
-        let ended = simulation
-            .step(|coordinator, step| coordinator.end_call(step, &group, &member(0), 1, MemberTimeout::Processing));
+        let ended = simulation.in_batch(|coordinator, batch| {
+            coordinator.end_call(batch, &group, &member(0), 1, MemberTimeout::Processing)
+        });
         assert!(ended.is_err(), "{events}");
     }
 }
@@ -102,14 +103,14 @@ fn offsets_of_a_dropped_topic_expire() {
             let topics = if letter == 'r' { subscription(0).topics } else { BTreeSet::new() };
             simulation.now += Duration::from_mins(1);
             simulation.replace_coordinator();
-            simulation.step(|coordinator, step| {
-                step.wall = Timestamp::from_millis(minute * 60_000);
-                step.time_for_ages = step.wall;
-                coordinator.refresh(Arc::clone(&image), step);
+            simulation.in_batch(|coordinator, batch| {
+                batch.wall = Timestamp::from_millis(minute * 60_000);
+                batch.time_for_ages = batch.wall;
+                coordinator.refresh(Arc::clone(&image), batch);
                 coordinator
-                    .join(step, (&group, &member(0)), None, &GroupSubscription { topics, ..subscription(0) }, &[])
+                    .join(batch, (&group, &member(0)), None, &GroupSubscription { topics, ..subscription(0) }, &[])
                     .unwrap();
-                coordinator.expire(step);
+                coordinator.expire(batch);
             });
         }
         assert_eq!(simulation.coordinator.groups[&group].offsets.len(), if are_kept { 6 } else { 0 }, "{minutes}");

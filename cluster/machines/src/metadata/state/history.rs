@@ -52,7 +52,7 @@ impl MetadataState {
                 history.sources = saved.logs.iter().filter(|log| log.id != id).cloned().collect();
                 history.restored_in = topic.partitions.iter().map(|partition| partition.leader_epoch).collect();
                 for (partition, removed) in &saved.removed {
-                    history.raise_floor(*partition, removed.tombstone_floor).holes.clone_from(&removed.holes);
+                    history.raise_horizon(*partition, removed.tombstone_horizon).holes.clone_from(&removed.holes);
                 }
             }
             HistoryChange::FinishRestore(_) => {}
@@ -72,7 +72,7 @@ impl MetadataState {
 
             for partition in &mut Arc::make_mut(topic).partitions {
                 // A recovery has announced the next epoch already.
-                let is_announced = partition.evidence.unclean_epoch > Some(partition.leader_epoch);
+                let is_announced = partition.election.unclean_epoch > Some(partition.leader_epoch);
                 if partition.leader.is_none() && !is_announced {
                     partition.leader_epoch = partition.leader_epoch.max(age);
                 }

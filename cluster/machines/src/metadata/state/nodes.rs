@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use tidegate_model::metadata::command::{CommandRejection, PartitionId};
-use tidegate_model::metadata::evidence::{Doubt, Evidence};
+use tidegate_model::metadata::election::{ElectionState, LossRisk};
 use tidegate_model::metadata::image::{KafkaAddress, Node, NodeState};
 use tidegate_model::metadata::version;
 use tidegate_storage::kv::MetadataKey;
@@ -11,7 +11,7 @@ use tidegate_types::topic_config::Durability;
 use tidegate_types::{LeaderEpoch, NodeId};
 
 use super::{Changes, MetadataState};
-use crate::metadata::election::{Effect, distrust};
+use crate::metadata::election::{Effect, mark_at_risk};
 
 /// A recovery raises each leader epoch by this much, because clients may have seen epochs that the remaining node has
 /// not.
@@ -41,12 +41,12 @@ impl MetadataState {
         self.put_node(Node { is_drained, ..node });
         changes.keys.insert(MetadataKey::Node(node_id));
         self.settle_all(changes, |rules, _, partition| {
-            let doubt = match rules.config.durability {
-                _ if is_emptied => Doubt::Lost,
-                Durability::Replicated if may_lack_unsynced => Doubt::Unsure,
-                Durability::Fsync | Durability::Replicated => Doubt::Restarted,
+            let risk = match rules.config.durability {
+                _ if is_emptied => LossRisk::Lost,
+                Durability::Replicated if may_lack_unsynced => LossRisk::MaybeLost,
+                Durability::Fsync | Durability::Replicated => LossRisk::Restarted,
             };
-            distrust(partition, node_id, doubt);
+            mark_at_risk(partition, node_id, risk);
         });
         Ok(())
     }
@@ -76,16 +76,16 @@ impl MetadataState {
         let lost = BTreeSet::from_iter(lost);
         let failed = BTreeSet::from_iter(failed);
         self.settle_all(changes, |rules, id, partition| {
-            let may_have_lost_power = partition.evidence.doubts.get(&node_id) == Some(&Doubt::Unsure);
-            let doubt = match rules.config.durability {
+            let may_have_lost_power = partition.election.loss_risks.get(&node_id) == Some(&LossRisk::MaybeLost);
+            let risk = match rules.config.durability {
                 // Each replica may lose records in a power cut, and one of them has to lead again.
-                Durability::Replicated if lost.contains(&id) && may_have_lost_power => Doubt::Unsure,
-                _ if lost.contains(&id) => Doubt::Lost,
+                Durability::Replicated if lost.contains(&id) && may_have_lost_power => LossRisk::MaybeLost,
+                _ if lost.contains(&id) => LossRisk::Lost,
                 _ if !failed.contains(&id) => return,
                 // Its report will say that the log cannot be opened.
-                _ => Doubt::Restarted,
+                _ => LossRisk::Restarted,
             };
-            distrust(partition, node_id, doubt);
+            mark_at_risk(partition, node_id, risk);
         });
         Ok(())
     }
@@ -146,9 +146,9 @@ impl MetadataState {
             if partition.replicas.contains(&node_id) {
                 partition.in_sync.clear();
                 partition.eligible = vec![node_id];
-                partition.evidence = Evidence::default();
+                partition.election = ElectionState::default();
             }
-            partition.evidence.unclean_epoch = Some(LeaderEpoch::new(last_epoch.saturating_add(1)));
+            partition.election.unclean_epoch = Some(LeaderEpoch::new(last_epoch.saturating_add(1)));
         });
     }
 

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tidegate_model::metadata::command::{CommandRejection, InSyncChange, LogReport, PartitionId, RequestedElection};
-use tidegate_model::metadata::evidence::Doubt;
+use tidegate_model::metadata::election::LossRisk;
 use tidegate_model::metadata::image::{PartitionMove, PartitionState, Reassignment, Topic};
 use tidegate_storage::kv::MetadataKey;
 use tidegate_types::{LeaderEpoch, NodeId, PartitionIndex, TopicConfig, TopicId, TopicPartition};
 
 use super::{Changes, MetadataState};
 use crate::metadata::election::{
-    Effect, ElectionKind, Rules, distrust, elect, join_in_sync, leave_in_sync, set_replicas,
+    Effect, ElectionKind, Rules, elect, join_in_sync, leave_in_sync, mark_at_risk, set_replicas,
 };
 
 /// Reassignments that have ended and are remembered.
@@ -63,7 +63,7 @@ impl MetadataState {
                 {
                     join_in_sync(partition, *node);
                 }
-                change.floor.into_iter().for_each(|tip| rules.confirm(partition, tip));
+                change.epoch_start.into_iter().for_each(|log_end| rules.confirm(partition, log_end));
                 None
             });
         }
@@ -75,7 +75,7 @@ impl MetadataState {
         for (id, epochs) in by_topic(partitions.iter().copied()) {
             self.settle_topic(id, changes, |_, index, partition| {
                 let leader = partition.leader.take_if(|_| epochs.get(&index) == Some(&partition.leader_epoch))?;
-                distrust(partition, leader, Doubt::Unsure);
+                mark_at_risk(partition, leader, LossRisk::MaybeLost);
                 None
             });
         }
@@ -91,7 +91,7 @@ impl MetadataState {
         for (id, logs) in by_topic(logs.iter().map(|log| (log.partition, log))) {
             self.settle_topic(id, changes, |_, index, partition| {
                 let log = logs.get(&index).filter(|log| log.leader_epoch == partition.leader_epoch)?;
-                partition.evidence.reports.insert(node_id, log.tip);
+                partition.election.reports.insert(node_id, log.log_end);
                 None
             });
         }
@@ -110,7 +110,7 @@ impl MetadataState {
                 let leader =
                     partition.leader.filter(|_| has_other && epochs.get(&index) == Some(&partition.leader_epoch))?;
 
-                distrust(partition, node_id, Doubt::Lost);
+                mark_at_risk(partition, node_id, LossRisk::Lost);
                 if leader != node_id {
                     elect(partition, leader, ElectionKind::Offline);
                 }
@@ -204,7 +204,8 @@ impl MetadataState {
                 continue;
             };
             // An eligible replica may have lost data, so a new replica is dropped only if an intact one is kept.
-            let is_intact = |node| partition.evidence.doubts.get(node).is_none_or(|doubt| *doubt == Doubt::Restarted);
+            let is_intact =
+                |node| partition.election.loss_risks.get(node).is_none_or(|risk| *risk == LossRisk::Restarted);
             let complete = || partition.in_sync.iter().chain(&partition.eligible);
             let drops_one = complete().any(|node| !moving.origin.contains(node));
             if drops_one && !complete().any(|node| moving.origin.contains(node) && is_intact(node)) {
@@ -254,7 +255,7 @@ impl MetadataState {
             (0..).map(PartitionIndex::new).zip(&mut partitions).zip(&before.partitions)
         {
             let requested = edit(&rules, index, partition);
-            let is_accepted_loss = partition.evidence.unclean_epoch == Some(partition.leader_epoch)
+            let is_accepted_loss = partition.election.unclean_epoch == Some(partition.leader_epoch)
                 && partition.leader_epoch != before_edit.leader_epoch;
             let kind = rules.settle(partition, requested).or(is_accepted_loss.then_some(ElectionKind::Unclean));
             if let (Some(kind), Some(leader)) = (kind, partition.leader) {

@@ -6,8 +6,8 @@ use tidegate_model::error::{AbortReason, Error, TransactionError, Violation};
 use tidegate_model::security::principal::Principal;
 use tidegate_types::{TransactionId, TransactionalId};
 
-use super::{Decision, Step, Transactions, Woken};
-use crate::transactions::calls::{Access, Begin, Ended, NamedProducer, Reply, RequestKey, Write, Written};
+use super::{CallBatch, Decision, Transactions, Wakeup};
+use crate::transactions::calls::{Access, Begin, Ended, NamedProducer, Reply, RequestKey, Write, WrittenStep};
 use crate::transactions::state::{ENTRY_BYTES, Holder, PARTITION_BYTES, PARTITIONS_MAX, Phase, Producer, Transaction};
 
 /// The node that writes a step has checked its caller at the begin of the step.
@@ -16,7 +16,7 @@ const WRITER: Access = Access { caller: None, scope: None, credential: None, rea
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What a coordinator knows of a transaction.
-enum Found<'t> {
+enum TransactionLookup<'t> {
     Open {
         name: TransactionalId,
         holder: Holder,
@@ -39,7 +39,7 @@ fn outcome(ended: Ended, waits_for: Option<TransactionalId>) -> Decision {
 }
 
 impl Transactions {
-    pub(super) fn begin_transaction(&mut self, begin: Begin, step: &mut Step) -> Result<Decision, Error> {
+    pub(super) fn begin_transaction(&mut self, begin: Begin, batch: &mut CallBatch) -> Result<Decision, Error> {
         let Begin { access: Access { caller: owner, scope, credential, .. }, name, timeout, key, write, follows } =
             begin;
         let attempt = write.as_ref().map(|write| write.attempt);
@@ -47,7 +47,7 @@ impl Transactions {
             return Ok(earlier);
         }
         if let Some(name) = &name
-            && let Some(earlier) = self.clear_name(name, attempt, follows, step)?
+            && let Some(earlier) = self.clear_name(name, attempt, follows, batch)?
         {
             return Ok(earlier);
         }
@@ -60,7 +60,7 @@ impl Transactions {
         let name = name.map(|name| name.id).or_else(|| self.producers.free_slot(self.partition));
         let name = name.ok_or_else(|| Error::Internal("no slot has a valid name".to_owned()))?;
 
-        let id = self.open(&name, timeout, step, |transaction| {
+        let id = self.open(&name, timeout, batch, |transaction| {
             transaction.owner = owner;
             transaction.scope = scope;
             transaction.credential = credential;
@@ -100,7 +100,7 @@ impl Transactions {
         name: &NamedProducer,
         attempt: Option<u64>,
         follows: Option<TransactionId>,
-        step: &mut Step,
+        batch: &mut CallBatch,
     ) -> Result<Option<Decision>, Error> {
         let producer = self.producers.get(&name.id);
         match producer.map(|producer| producer.holder) {
@@ -120,7 +120,7 @@ impl Transactions {
             Some(attempt) if earlier.is_written_by(attempt) => return Ok(Some(Reply::Begun(earlier.id).now())),
             Some(_) if is_long_and_open => return Err(TransactionError::Conflict.into()),
             // The answer to the earlier begin may be lost.
-            None if is_long_and_open => self.decide(&name.id, Some(AbortReason::Fenced), step),
+            None if is_long_and_open => self.decide(&name.id, Some(AbortReason::Fenced), batch),
             _ => {}
         }
         Ok(Some(Reply::Busy.after(&name.id)))
@@ -132,12 +132,12 @@ impl Transactions {
         access: &Access,
         number: u32,
         write: Write,
-        step: &mut Step,
+        batch: &mut CallBatch,
     ) -> Result<Decision, Error> {
-        let (name, open) = match self.find(id, access, step)? {
-            Found::Open { holder: Holder::Kafka, .. } => return Err(TransactionError::NotFound.into()),
-            Found::Open { name, open, .. } => (name, open),
-            Found::Decided { ended, .. } => return Err(refusal(&ended)),
+        let (name, open) = match self.find(id, access, batch)? {
+            TransactionLookup::Open { holder: Holder::Kafka, .. } => return Err(TransactionError::NotFound.into()),
+            TransactionLookup::Open { name, open, .. } => (name, open),
+            TransactionLookup::Decided { ended, .. } => return Err(refusal(&ended)),
         };
         if open.writing.is_some() && !open.is_written_by(write.attempt) {
             return Ok(Reply::Busy.after(&name));
@@ -154,14 +154,14 @@ impl Transactions {
         }
 
         let sequences = write.sequences(|of| open.partitions.get(of).map_or(0, |written| written.next_sequence));
-        let time_left = STEP_TIMEOUT.min(open.due().unwrap_or(step.now) - step.now);
+        let time_left = STEP_TIMEOUT.min(open.due().unwrap_or(batch.now) - batch.now);
         if open.writing.is_none() {
             let owner = open.owner.clone();
             let bytes = write.partitions().count() * PARTITION_BYTES + write.result_bytes();
             self.producers.check_room(owner.as_ref(), bytes, false)?;
             self.change_transaction(&name, |open| {
                 open.credential.clone_from(&access.credential);
-                open.step_deadline = Some(step.now + STEP_TIMEOUT);
+                open.step_deadline = Some(batch.now + STEP_TIMEOUT);
                 open.begin_step(write);
             });
         }
@@ -172,31 +172,31 @@ impl Transactions {
         &mut self,
         id: TransactionId,
         attempt: u64,
-        written: Option<Written>,
-        step: &mut Step,
+        written: Option<WrittenStep>,
+        batch: &mut CallBatch,
     ) -> Result<Decision, Error> {
-        match self.find(id, &WRITER, step)? {
-            Found::Open { name, open, .. } if open.is_written_by(attempt) => {
+        match self.find(id, &WRITER, batch)? {
+            TransactionLookup::Open { name, open, .. } if open.is_written_by(attempt) => {
                 self.change_transaction(&name, |open| open.end_step(written));
-                self.woken.extend((!id.is_single_request).then_some(Woken { name, is_visible: false }));
+                self.woken.extend((!id.is_single_request).then_some(Wakeup { name, is_visible: false }));
             }
-            Found::Decided { ended, .. } if ended.reason.is_some() => return Err(refusal(&ended)),
+            TransactionLookup::Decided { ended, .. } if ended.reason.is_some() => return Err(refusal(&ended)),
             _ => {}
         }
-        if id.is_single_request { self.commit(id, &WRITER, 1, step) } else { Ok(Reply::Done.now()) }
+        if id.is_single_request { self.commit(id, &WRITER, 1, batch) } else { Ok(Reply::Done.now()) }
     }
 
     pub(super) fn fail_step(
         &mut self,
         id: TransactionId,
         is_settled: bool,
-        step: &mut Step,
+        batch: &mut CallBatch,
     ) -> Result<Decision, Error> {
-        let Found::Open { name, .. } = self.find(id, &WRITER, step)? else { return Ok(Reply::Done.now()) };
+        let TransactionLookup::Open { name, .. } = self.find(id, &WRITER, batch)? else { return Ok(Reply::Done.now()) };
         if is_settled {
             self.change_transaction(&name, |open| open.end_step(None));
         }
-        self.decide(&name, Some(AbortReason::StepFailed), step);
+        self.decide(&name, Some(AbortReason::StepFailed), batch);
         Ok(Reply::Done.after(&name))
     }
 
@@ -205,36 +205,43 @@ impl Transactions {
         id: TransactionId,
         access: &Access,
         steps: u32,
-        step: &mut Step,
+        batch: &mut CallBatch,
     ) -> Result<Decision, Error> {
-        match self.find(id, access, step)? {
-            Found::Open { holder: Holder::Kafka, .. } => Err(TransactionError::NotFound.into()),
-            Found::Open { name, open, .. } if open.writing.is_some() => Ok(Reply::Busy.after(&name)),
-            Found::Open { open, .. } if open.steps != steps => {
+        match self.find(id, access, batch)? {
+            TransactionLookup::Open { holder: Holder::Kafka, .. } => Err(TransactionError::NotFound.into()),
+            TransactionLookup::Open { name, open, .. } if open.writing.is_some() => Ok(Reply::Busy.after(&name)),
+            TransactionLookup::Open { open, .. } if open.steps != steps => {
                 Err(TransactionError::OutOfTurn { expected: open.steps, received: steps }.into())
             }
-            Found::Open { name, .. } => {
-                self.decide(&name, None, step);
-                self.commit(id, access, steps, step)
+            TransactionLookup::Open { name, .. } => {
+                self.decide(&name, None, batch);
+                self.commit(id, access, steps, batch)
             }
-            Found::Decided { ended, .. } if ended.reason.is_some() || ended.steps != steps => Err(refusal(&ended)),
-            Found::Decided { ended, waits_for } => Ok(outcome(ended, waits_for)),
+            TransactionLookup::Decided { ended, .. } if ended.reason.is_some() || ended.steps != steps => {
+                Err(refusal(&ended))
+            }
+            TransactionLookup::Decided { ended, waits_for } => Ok(outcome(ended, waits_for)),
         }
     }
 
-    pub(super) fn abort(&mut self, id: TransactionId, access: &Access, step: &mut Step) -> Result<Decision, Error> {
-        match self.find(id, access, step)? {
-            Found::Open { name, open, .. } => {
+    pub(super) fn abort(
+        &mut self,
+        id: TransactionId,
+        access: &Access,
+        batch: &mut CallBatch,
+    ) -> Result<Decision, Error> {
+        match self.find(id, access, batch)? {
+            TransactionLookup::Open { name, open, .. } => {
                 let is_own = access.is_owner(open.owner.as_ref());
                 self.decide(
                     &name,
                     Some(if is_own { AbortReason::Requested } else { AbortReason::Administrator }),
-                    step,
+                    batch,
                 );
-                self.abort(id, access, step)
+                self.abort(id, access, batch)
             }
-            Found::Decided { ended, .. } if ended.reason.is_none() => Err(refusal(&ended)),
-            Found::Decided { ended, waits_for } => Ok(outcome(ended, waits_for)),
+            TransactionLookup::Decided { ended, .. } if ended.reason.is_none() => Err(refusal(&ended)),
+            TransactionLookup::Decided { ended, waits_for } => Ok(outcome(ended, waits_for)),
         }
     }
 
@@ -243,7 +250,7 @@ impl Transactions {
         name: &TransactionalId,
         owner: Option<Principal>,
         follows: Option<i64>,
-        step: &mut Step,
+        batch: &mut CallBatch,
     ) -> Result<Decision, Error> {
         let last = match self.producers.get(name).map(|producer| producer.holder) {
             Some(Holder::Http { epoch }) => Some(epoch),
@@ -255,65 +262,75 @@ impl Transactions {
 
         self.check_room_for_name(name, owner.as_ref())?;
         if self.producers.get(name).and_then(Producer::open).is_some() {
-            self.decide(name, Some(AbortReason::Fenced), step);
+            self.decide(name, Some(AbortReason::Fenced), batch);
         }
 
         // By the clock, an epoch is also above those from before the name has expired.
         let mut producer = self.take_or_new(name);
-        let epoch = step.wall.millis().max(last.unwrap_or(0).saturating_add(1));
+        let epoch = batch.wall.millis().max(last.unwrap_or(0).saturating_add(1));
         // One of Kafka's clients may have used sequences of the current epoch.
         producer.is_spent |= producer.holder == Holder::Kafka;
         producer.holder = Holder::Http { epoch };
         producer.owner = owner;
-        producer.updated_at = step.wall;
+        producer.updated_at = batch.wall;
 
         let waits_for = producer.unfinished().map(|_| name.clone());
         self.producers.insert(name, producer);
-        self.record(name, step);
+        self.record(name, batch);
         Ok(Decision { reply: Reply::Claimed { epoch }, waits_for })
     }
 
-    pub(super) fn describe(&mut self, id: TransactionId, access: &Access, step: &mut Step) -> Result<Decision, Error> {
-        let description = match self.find(id, access, step)? {
-            Found::Open { name, .. } | Found::Decided { waits_for: Some(name), .. } => {
-                self.producers.get(&name).and_then(|producer| producer.describe(&name, step.wall))
+    pub(super) fn describe(
+        &mut self,
+        id: TransactionId,
+        access: &Access,
+        batch: &mut CallBatch,
+    ) -> Result<Decision, Error> {
+        let description = match self.find(id, access, batch)? {
+            TransactionLookup::Open { name, .. } | TransactionLookup::Decided { waits_for: Some(name), .. } => {
+                self.producers.get(&name).and_then(|producer| producer.describe(&name, batch.wall))
             }
-            Found::Decided { ended, .. } => Some(ended.describe(step.wall)),
+            TransactionLookup::Decided { ended, .. } => Some(ended.describe(batch.wall)),
         };
         Ok(Reply::Described(Vec::from_iter(description)).now())
     }
 
     /// # Errors
     /// [`TransactionError::NotFound`] if the transaction is foreign, or may have been committed and forgotten.
-    fn find(&mut self, id: TransactionId, access: &Access, step: &mut Step) -> Result<Found<'_>, Error> {
+    fn find(
+        &mut self,
+        id: TransactionId,
+        access: &Access,
+        batch: &mut CallBatch,
+    ) -> Result<TransactionLookup<'_>, Error> {
         if self.known(id).is_none() {
-            self.confirm(step);
+            self.confirm(batch);
         }
 
         let found = match self.known(id) {
             Some(found) => Some(found).filter(|found| match found {
-                Found::Open { open, .. } => access.allows(open.owner.as_ref(), open.scope),
-                Found::Decided { ended, .. } => access.allows(ended.owner.as_ref(), ended.scope),
+                TransactionLookup::Open { open, .. } => access.allows(open.owner.as_ref(), open.scope),
+                TransactionLookup::Decided { ended, .. } => access.allows(ended.owner.as_ref(), ended.scope),
             }),
-            None if self.outcomes.would_have(id, step.wall) => {
-                Some(Found::Decided { ended: Ended::lost(id), waits_for: None })
+            None if self.outcomes.would_have(id, batch.wall) => {
+                Some(TransactionLookup::Decided { ended: Ended::lost(id), waits_for: None })
             }
             None => None,
         };
         Ok(found.ok_or(TransactionError::NotFound)?)
     }
 
-    fn known(&self, id: TransactionId) -> Option<Found<'_>> {
+    fn known(&self, id: TransactionId) -> Option<TransactionLookup<'_>> {
         if let Some(ended) = self.outcomes.get(id) {
-            return Some(Found::Decided { ended: ended.clone(), waits_for: None });
+            return Some(TransactionLookup::Decided { ended: ended.clone(), waits_for: None });
         }
 
         let (name, producer) = self.producers.with_transaction(id.producer)?;
         let transaction = producer.transaction.as_ref().filter(|transaction| transaction.id == id)?;
         Some(match transaction.phase {
-            Phase::Open => Found::Open { name: name.clone(), holder: producer.holder, open: transaction },
-            Phase::Ending => Found::Decided { ended: producer.ended(name)?, waits_for: Some(name.clone()) },
-            Phase::Ended => Found::Decided { ended: producer.ended(name)?, waits_for: None },
+            Phase::Open => TransactionLookup::Open { name: name.clone(), holder: producer.holder, open: transaction },
+            Phase::Ending => TransactionLookup::Decided { ended: producer.ended(name)?, waits_for: Some(name.clone()) },
+            Phase::Ended => TransactionLookup::Decided { ended: producer.ended(name)?, waits_for: None },
         })
     }
 }

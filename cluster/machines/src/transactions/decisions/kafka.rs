@@ -8,8 +8,8 @@ use tidegate_model::security::Credential;
 use tidegate_model::security::principal::Principal;
 use tidegate_types::{GroupId, Outcome, ProducerEpoch, TransactionalId};
 
-use super::{Decision, Step, Transactions};
-use crate::transactions::calls::{ClientConnection, KafkaCall, Reply, Sealed};
+use super::{CallBatch, Decision, Transactions};
+use crate::transactions::calls::{ClientConnection, GuardsRevoked, KafkaCall, Reply};
 use crate::transactions::state::{ENTRY_BYTES, Holder, LastRequest, PARTITION_BYTES, Phase, Producer, Transaction};
 
 /// The partitions of one transaction. They have to fit into one record.
@@ -33,36 +33,36 @@ impl Transactions {
         name: &TransactionalId,
         call: KafkaCall,
         connection: Option<ClientConnection>,
-        step: &mut Step,
+        batch: &mut CallBatch,
     ) -> Result<Decision, Error> {
         match call {
             KafkaCall::End { producer, outcome, keeps_epoch, .. }
                 if self.has_ended(name, producer, outcome, keeps_epoch)? => {}
             _ if self.is_ending(name) => return Ok(Reply::Busy.after(name)),
-            KafkaCall::Init { owner, timeout, presented } => return self.init(name, owner, timeout, presented, step),
+            KafkaCall::Init { owner, timeout, presented } => return self.init(name, owner, timeout, presented, batch),
             KafkaCall::Add { producer, partitions, group, credential } => {
-                self.add(name, producer, &partitions, group, credential, step)?;
-                let request = connection.map(|it| LastRequest { connection: Some(it.number), not_after: step.now });
+                self.add(name, producer, &partitions, group, credential, batch)?;
+                let request = connection.map(|it| LastRequest { connection: Some(it.number), not_after: batch.now });
                 self.producers.change(name, |producer| producer.last_request = request.or(producer.last_request));
             }
             KafkaCall::Verify { producer, partitions } => {
                 let has_all = |open: &&Transaction| partitions.iter().all(|of| open.partitions.contains_key(of));
                 self.held_by(name, producer)?.open().filter(has_all).ok_or(TransactionError::NotOpen)?;
-                self.change_transaction(name, |open| open.seal_round = None);
+                self.change_transaction(name, |open| open.revocation_round = None);
             }
-            KafkaCall::End { producer, outcome, keeps_epoch, sealed } => {
+            KafkaCall::End { producer, outcome, keeps_epoch, revoked } => {
                 match self.held_by(name, producer)?.open() {
                     Some(_) => {}
                     // The client does not know whether its transaction has begun. An empty one raises its epoch.
                     None if outcome == Outcome::Abort && !keeps_epoch => {
-                        self.add(name, producer, &[], None, None, step)?
+                        self.add(name, producer, &[], None, None, batch)?
                     }
                     None => return Err(TransactionError::NotOpen.into()),
                 }
-                if keeps_epoch && let Some(seal) = self.keep_epoch(name, sealed, connection)? {
-                    return Ok(seal.now());
+                if keeps_epoch && let Some(revoke) = self.keep_epoch(name, revoked, connection)? {
+                    return Ok(revoke.now());
                 }
-                self.decide(name, (outcome == Outcome::Abort).then_some(AbortReason::Requested), step);
+                self.decide(name, (outcome == Outcome::Abort).then_some(AbortReason::Requested), batch);
             }
         }
 
@@ -87,7 +87,7 @@ impl Transactions {
         owner: Option<Principal>,
         timeout: Duration,
         presented: Option<ProducerEpoch>,
-        step: &mut Step,
+        batch: &mut CallBatch,
     ) -> Result<Decision, Error> {
         let before = self.producers.get(name);
         match before.zip(presented) {
@@ -100,7 +100,7 @@ impl Transactions {
 
         self.check_room_for_name(name, owner.as_ref())?;
         if before.and_then(Producer::open).is_some() {
-            self.decide(name, Some(presented.map_or(AbortReason::Fenced, |_| AbortReason::Requested)), step);
+            self.decide(name, Some(presented.map_or(AbortReason::Fenced, |_| AbortReason::Requested)), batch);
             return Ok(Reply::Busy.after(name));
         }
 
@@ -110,11 +110,11 @@ impl Transactions {
             current = before.current;
         }
 
-        let updated_at = step.wall;
+        let updated_at = batch.wall;
         let holder = Holder::Kafka;
         let producer = Producer { holder, owner, timeout, updated_at, replaced: presented, ..Producer::new(current) };
         self.producers.insert(name, Box::new(producer));
-        self.record(name, step);
+        self.record(name, batch);
         Ok(Reply::Producer(current).now())
     }
 
@@ -125,7 +125,7 @@ impl Transactions {
         partitions: &[PartitionRef],
         group: Option<GroupId>,
         credential: Option<Credential>,
-        step: &mut Step,
+        batch: &mut CallBatch,
     ) -> Result<(), Error> {
         let producer = self.held_by(name, presented)?;
         let open = producer.open();
@@ -142,7 +142,7 @@ impl Transactions {
 
         let begins = open.is_none();
         if begins {
-            self.open(name, producer.timeout, step, |transaction| {
+            self.open(name, producer.timeout, batch, |transaction| {
                 transaction.owner = owner;
                 // Its outcome would take the memory of those that HTTP clients ask for.
                 transaction.id.is_single_request = true;
@@ -152,11 +152,11 @@ impl Transactions {
             open.add(partitions);
             open.groups.extend(group);
             open.credential = credential;
-            open.seal_round = None;
+            open.revocation_round = None;
         });
         // The record lists all partitions, so it can be much larger than the request.
         if begins || new > 0 {
-            self.record(name, step);
+            self.record(name, batch);
         }
         Ok(())
     }
@@ -181,11 +181,11 @@ impl Transactions {
         }
     }
 
-    /// Prepares the open transaction for markers that name first offsets. Returns [`Reply::Seal`] until it has them.
+    /// Prepares the open transaction for markers that name first offsets. Returns [`Reply::RevokeGuards`] until it has them.
     fn keep_epoch(
         &mut self,
         name: &TransactionalId,
-        sealed: Option<Sealed>,
+        revoked: Option<GuardsRevoked>,
         connection: Option<ClientConnection>,
     ) -> Result<Option<Reply>, TransactionError> {
         // A late copy of an earlier end is on an older connection, which has carried no later request.
@@ -198,21 +198,21 @@ impl Transactions {
 
         self.seed = self.seed.wrapping_add(1);
         let fresh = self.seed;
-        let mut seal = None;
+        let mut revoke = None;
         self.change_transaction(name, |open| {
-            let round = *open.seal_round.get_or_insert(fresh);
-            let Some(sealed) = sealed.filter(|sealed| sealed.round == round) else {
-                seal = Some(Reply::Seal { round, partitions: open.partitions.keys().cloned().collect() });
+            let round = *open.revocation_round.get_or_insert(fresh);
+            let Some(revoked) = revoked.filter(|revoked| revoked.round == round) else {
+                revoke = Some(Reply::RevokeGuards { round, partitions: open.partitions.keys().cloned().collect() });
                 return;
             };
 
-            for (of, first_offset) in sealed.first_offsets {
+            for (of, first_offset) in revoked.first_offsets {
                 open.partitions.entry(of).and_modify(|written| written.first_offset = Some(first_offset));
             }
             open.partitions.retain(|_, written| written.first_offset.is_some());
             open.keeps_epoch = true;
         });
-        Ok(seal)
+        Ok(revoke)
     }
 
     /// # Errors

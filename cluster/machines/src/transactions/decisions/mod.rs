@@ -23,7 +23,7 @@ use super::producers::Producers;
 use super::state::{ENTRY_BYTES, Holder, LastRequest, Phase, Producer, Transaction, age};
 use crate::coordinator::wire::WireError;
 
-pub(super) type Step = crate::coordinator::Step<LogRecord>;
+pub(super) type CallBatch = crate::coordinator::CallBatch<LogRecord>;
 
 /// A name without a transaction for this long is deleted, as with Kafka's `transactional.id.expiration.ms`.
 const NAME_LIFETIME: Duration = Duration::from_secs(7 * 24 * 3_600);
@@ -48,14 +48,14 @@ pub(super) struct Transactions {
     completions_due: Option<Instant>,
     cleanup_at: Option<Instant>,
     /// The markers to send when the records of the step are acknowledged.
-    pub(super) endings: Vec<Ending>,
+    pub(super) endings: Vec<PendingMarkers>,
     /// The names whose waiting callers go on.
-    pub(super) woken: Vec<Woken>,
+    pub(super) woken: Vec<Wakeup>,
 }
 
 /// The markers of one decision.
 #[derive(Debug, Clone)]
-pub struct Ending {
+pub struct PendingMarkers {
     pub id: TransactionId,
     pub reason: Option<AbortReason>,
     pub markers: Vec<AddressedMarker>,
@@ -71,7 +71,7 @@ pub struct AddressedMarker {
 
 /// A step or a transaction of a name has ended.
 #[derive(Debug, Clone)]
-pub(super) struct Woken {
+pub(super) struct Wakeup {
     pub(super) name: TransactionalId,
     pub(super) is_visible: bool,
 }
@@ -80,7 +80,7 @@ pub(super) struct Woken {
 #[derive(Debug, Clone)]
 pub(super) struct Decision {
     pub(super) reply: Reply,
-    /// The reply waits until this name is [`Woken`], but not for long.
+    /// The reply waits until this name is [`Wakeup`], but not for long.
     pub(super) waits_for: Option<TransactionalId>,
 }
 
@@ -94,7 +94,7 @@ impl Reply {
     }
 
     /// The reply for a caller whose wait has ended in time.
-    pub(super) fn when(mut self, woken: &Woken) -> Self {
+    pub(super) fn when(mut self, woken: &Wakeup) -> Self {
         if let Self::Ended(ended) = &mut self {
             ended.is_visible = woken.is_visible;
         }
@@ -140,105 +140,105 @@ impl Transactions {
     }
 
     /// Ends the replay. Decisions are carried out, and open transactions keep their deadlines.
-    pub(super) fn begin(&mut self, step: &mut Step) {
+    pub(super) fn begin(&mut self, batch: &mut CallBatch) {
         for name in self.producers.names(|producer| producer.unfinished().is_some()) {
             self.producers.change(&name, |Producer { transaction, timeout, last_request, .. }| {
-                *last_request = Some(LastRequest { connection: None, not_after: step.now });
+                *last_request = Some(LastRequest { connection: None, not_after: batch.now });
                 if let Some(open) = transaction.as_mut().filter(|it| it.phase == Phase::Open) {
-                    open.deadline = Some(step.now + timeout.saturating_sub(age(open.id.begun_at, step.earliest)));
+                    open.deadline = Some(batch.now + timeout.saturating_sub(age(open.id.begun_at, batch.earliest)));
                 }
             });
             self.send_markers(&name);
         }
-        self.outcomes.begin(step.now);
-        self.expire(step);
+        self.outcomes.begin(batch.now);
+        self.expire(batch);
     }
 
     /// Aborts the transactions whose step was being written by a node that is gone, or whose credential was revoked.
-    pub(super) fn refresh(&mut self, image: &MetadataImage, step: &mut Step) {
+    pub(super) fn refresh(&mut self, image: &MetadataImage, batch: &mut CallBatch) {
         let is_gone = |write: &Write| {
             let node = image.nodes.get(&write.node).filter(|node| Some(node.since) > write.online_since);
             write.online_since.is_some()
                 && node.is_some_and(|node| matches!(node.state, NodeState::Fenced | NodeState::Online))
         };
         for name in self.producers.names(|it| it.open().and_then(|open| open.writing.as_ref()).is_some_and(is_gone)) {
-            self.decide(&name, Some(AbortReason::StepFailed), step);
+            self.decide(&name, Some(AbortReason::StepFailed), batch);
         }
-        self.abort_revoked(step);
+        self.abort_revoked(batch);
     }
 
-    fn abort_revoked(&mut self, step: &mut Step) {
-        for name in self.producers.names(|it| step.is_revoked(it.open().and_then(|open| open.credential.as_ref()))) {
-            self.decide(&name, Some(AbortReason::Revoked), step);
+    fn abort_revoked(&mut self, batch: &mut CallBatch) {
+        for name in self.producers.names(|it| batch.is_revoked(it.open().and_then(|open| open.credential.as_ref()))) {
+            self.decide(&name, Some(AbortReason::Revoked), batch);
         }
     }
 
-    pub(super) fn answer(&mut self, call: Call, step: &mut Step) -> Result<Decision, Error> {
-        self.expire(step);
+    pub(super) fn answer(&mut self, call: Call, batch: &mut CallBatch) -> Result<Decision, Error> {
+        self.expire(batch);
         let decision = match call {
-            Call::Begin(begin) => self.begin_transaction(begin, step),
+            Call::Begin(begin) => self.begin_transaction(begin, batch),
             Call::FindKey { key } => self.find_key(key, None).map(|found| {
-                self.confirm(step);
+                self.confirm(batch);
                 found.unwrap_or(Reply::Done.now())
             }),
-            Call::BeginStep { id, access, number, write } => self.begin_step(id, &access, number, write, step),
-            Call::EndStep { id, attempt, written } => self.end_step(id, attempt, written, step),
-            Call::FailStep { id, is_settled } => self.fail_step(id, is_settled, step),
-            Call::Commit { id, access, steps } => self.commit(id, &access, steps, step),
-            Call::Abort { id, access } => self.abort(id, &access, step),
-            Call::Claim { name, owner, follows } => self.claim(&name, owner, follows, step),
+            Call::BeginStep { id, access, number, write } => self.begin_step(id, &access, number, write, batch),
+            Call::EndStep { id, attempt, written } => self.end_step(id, attempt, written, batch),
+            Call::FailStep { id, is_settled } => self.fail_step(id, is_settled, batch),
+            Call::Commit { id, access, steps } => self.commit(id, &access, steps, batch),
+            Call::Abort { id, access } => self.abort(id, &access, batch),
+            Call::Claim { name, owner, follows } => self.claim(&name, owner, follows, batch),
             Call::Kafka { name, call, connection } => {
-                let decision = self.answer_kafka(&name, call, connection, step);
+                let decision = self.answer_kafka(&name, call, connection, batch);
                 // The transaction goes on with the next coordinator, so a replaced one must give no answer.
-                if !matches!(decision, Ok(Decision { reply: Reply::Busy | Reply::Seal { .. }, .. })) {
-                    self.confirm(step);
+                if !matches!(decision, Ok(Decision { reply: Reply::Busy | Reply::RevokeGuards { .. }, .. })) {
+                    self.confirm(batch);
                 }
                 decision
             }
             Call::Names { only } => Ok(self.describe_names(only.as_ref()).now()),
-            Call::FindOrphans { open } => Ok(self.find_orphans(open, step).now()),
-            Call::Describe { id, access } => self.describe(id, &access, step),
+            Call::FindOrphans { open } => Ok(self.find_orphans(open, batch).now()),
+            Call::Describe { id, access } => self.describe(id, &access, batch),
             Call::List { access } => {
                 let is_allowed = |it: &Transaction| access.allows(it.owner.as_ref(), it.scope);
                 let all = self.producers.iter().filter(|(_, producer)| producer.unfinished().is_some_and(is_allowed));
-                Ok(Reply::Described(all.filter_map(|(name, it)| it.describe(name, step.wall)).collect()).now())
+                Ok(Reply::Described(all.filter_map(|(name, it)| it.describe(name, batch.wall)).collect()).now())
             }
             Call::Usage => Ok(Reply::Usage(self.producers.usage()).now()),
             Call::Marked { id, is_visible } => {
-                self.finish(id, is_visible, step);
+                self.finish(id, is_visible, batch);
                 Ok(Reply::Done.now())
             }
         };
 
         // The caller may have its epoch from a later coordinator.
         if matches!(decision, Err(Error::ProducerFenced { .. })) {
-            self.confirm(step);
+            self.confirm(batch);
         }
         decision
     }
 
     /// Aborts the transactions whose deadline has passed, and removes old names and outcomes.
-    pub(super) fn expire(&mut self, step: &mut Step) {
-        self.outcomes.keys.tick(step.now);
-        while let Some((_, name)) = self.producers.next_deadline().filter(|(at, _)| *at <= step.now).cloned() {
-            self.decide(&name, Some(AbortReason::Timeout), step);
+    pub(super) fn expire(&mut self, batch: &mut CallBatch) {
+        self.outcomes.keys.tick(batch.now);
+        while let Some((_, name)) = self.producers.next_deadline().filter(|(at, _)| *at <= batch.now).cloned() {
+            self.decide(&name, Some(AbortReason::Timeout), batch);
         }
-        if self.completions_due.is_some_and(|at| at <= step.now) {
-            self.write_completions(step);
+        if self.completions_due.is_some_and(|at| at <= batch.now) {
+            self.write_completions(batch);
         }
-        if self.cleanup_at > Some(step.now) {
+        if self.cleanup_at > Some(batch.now) {
             return;
         }
 
-        self.cleanup_at = Some(step.now + CLEANUP_INTERVAL);
-        self.outcomes.expire(step.now);
+        self.cleanup_at = Some(batch.now + CLEANUP_INTERVAL);
+        self.outcomes.expire(batch.now);
         // A begin can arrive after the revocation of its credential.
-        self.abort_revoked(step);
+        self.abort_revoked(batch);
 
-        let wall = step.time_for_ages;
+        let wall = batch.time_for_ages;
         for name in self.producers.names(|it| it.unfinished().is_none() && age(it.updated_at, wall) > NAME_LIFETIME) {
             self.producers.take(&name);
-            self.record(&name, step);
+            self.record(&name, batch);
         }
     }
 
@@ -268,7 +268,7 @@ impl Transactions {
         &mut self,
         name: &TransactionalId,
         timeout: Duration,
-        step: &Step,
+        batch: &CallBatch,
         prepare: impl FnOnce(&mut Transaction),
     ) -> TransactionId {
         let mut producer = self.take_or_new(name);
@@ -276,15 +276,15 @@ impl Transactions {
             producer.raise_epoch(self.new_producer());
         }
 
-        let id = TransactionId { begun_at: step.wall, producer: producer.current, is_single_request: false };
+        let id = TransactionId { begun_at: batch.wall, producer: producer.current, is_single_request: false };
         let transaction = producer.transaction.insert(Transaction::new(id));
-        transaction.deadline = Some(step.now.checked_add(timeout).unwrap_or(step.now));
+        transaction.deadline = Some(batch.now.checked_add(timeout).unwrap_or(batch.now));
         prepare(transaction);
 
         let id = transaction.id;
         producer.timeout = timeout;
         producer.replaced = None;
-        producer.updated_at = step.wall;
+        producer.updated_at = batch.wall;
         self.producers.insert(name, producer);
         id
     }
@@ -294,7 +294,7 @@ impl Transactions {
     }
 
     /// Commits the open transaction of a name, or aborts it for a reason.
-    fn decide(&mut self, name: &TransactionalId, reason: Option<AbortReason>, step: &mut Step) {
+    fn decide(&mut self, name: &TransactionalId, reason: Option<AbortReason>, batch: &mut CallBatch) {
         let fresh = self.new_producer();
         self.producers.change(name, |producer| {
             let Some(transaction) = &mut producer.transaction else { return };
@@ -305,12 +305,12 @@ impl Transactions {
 
             // A late batch would keep the producer's next transactions out of its partition for a while.
             producer.is_spent = transaction.writing.take().is_some();
-            producer.updated_at = step.wall;
+            producer.updated_at = batch.wall;
             if !transaction.keeps_epoch {
                 producer.raise_epoch(fresh);
             }
         });
-        self.record(name, step);
+        self.record(name, batch);
         self.send_markers(name);
     }
 
@@ -329,58 +329,62 @@ impl Transactions {
             },
             visible_at: participant.records_end.filter(|_| transaction.reason.is_none()),
         });
-        self.endings.push(Ending { id: transaction.id, reason: transaction.reason, markers: markers.collect() });
+        self.endings.push(PendingMarkers {
+            id: transaction.id,
+            reason: transaction.reason,
+            markers: markers.collect(),
+        });
     }
 
     /// Ends a transaction whose markers are delivered.
-    fn finish(&mut self, id: TransactionId, is_visible: bool, step: &Step) {
+    fn finish(&mut self, id: TransactionId, is_visible: bool, batch: &CallBatch) {
         let Some((name, producer)) = self.producers.with_transaction(id.producer) else { return };
         let name = name.clone();
         if let Some(mut ended) = producer.ended(&name) {
             ended.is_visible = is_visible;
-            self.outcomes.add(ended, Some(step.now));
+            self.outcomes.add(ended, Some(batch.now));
         }
 
         self.producers.change(&name, |producer| {
-            producer.updated_at = step.wall;
+            producer.updated_at = batch.wall;
             // A partition may still have the aborted transaction open.
             let is_aborted = producer.unfinished().is_some_and(|it| it.reason.is_some());
             producer.is_spent |= is_aborted && !is_visible && producer.holder != Holder::Kafka;
             producer.transaction.iter_mut().for_each(|transaction| transaction.finish(is_visible));
         });
         self.completions.push(log_record::encode(name.as_str(), self.producers.get(&name)));
-        self.completions_due.get_or_insert(step.now + COMPLETION_DELAY);
-        self.woken.push(Woken { name, is_visible });
+        self.completions_due.get_or_insert(batch.now + COMPLETION_DELAY);
+        self.woken.push(Wakeup { name, is_visible });
     }
 
-    fn find_orphans(&mut self, mut open: Vec<OpenInPartition>, step: &mut Step) -> Reply {
+    fn find_orphans(&mut self, mut open: Vec<OpenInPartition>, batch: &mut CallBatch) -> Reply {
         open.retain(|open| {
             let known = self.producers.with_transaction(open.producer).and_then(|(_, producer)| producer.unfinished());
             known.is_none_or(|known| known.reason.is_some() || !known.partitions.contains_key(&open.of))
         });
         if !open.is_empty() {
-            self.confirm(step);
+            self.confirm(batch);
         }
         Reply::Orphans { orphans: open, coordinator_epoch: self.epoch }
     }
 
     /// Writes the state of a name.
-    fn record(&mut self, name: &TransactionalId, step: &mut Step) {
-        self.write_completions(step);
-        step.records.push(log_record::encode(name.as_str(), self.producers.get(name)));
+    fn record(&mut self, name: &TransactionalId, batch: &mut CallBatch) {
+        self.write_completions(batch);
+        batch.records.push(log_record::encode(name.as_str(), self.producers.get(name)));
     }
 
-    fn write_completions(&mut self, step: &mut Step) {
-        step.records.append(&mut self.completions);
+    fn write_completions(&mut self, batch: &mut CallBatch) {
+        batch.records.append(&mut self.completions);
         self.completions_due = None;
     }
 
     /// Makes the answers of the step wait for a write, which a replaced coordinator cannot finish. Each answer that
     /// rests on not knowing something needs this.
-    fn confirm(&mut self, step: &mut Step) {
-        self.write_completions(step);
-        if step.records.is_empty() {
-            step.records.push(log_record::encode(CONFIRMATION_KEY, None));
+    fn confirm(&mut self, batch: &mut CallBatch) {
+        self.write_completions(batch);
+        if batch.records.is_empty() {
+            batch.records.push(log_record::encode(CONFIRMATION_KEY, None));
         }
     }
 }

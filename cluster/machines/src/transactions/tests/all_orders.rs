@@ -157,7 +157,7 @@ impl Model {
             }
             Request::End { id, attempt, outcome, first_offsets } => {
                 let result = match (self.client, outcome) {
-                    (Client::OldKafka, _) => coordinator.seal_and_end(id.producer, outcome, first_offsets),
+                    (Client::OldKafka, _) => coordinator.revoke_and_end(id.producer, outcome, first_offsets),
                     (_, Outcome::Abort) => coordinator.call(Call::Abort { id, access: CALLER }),
                     (_, Outcome::Commit) => coordinator
                         .call(Call::EndStep { id, attempt, written: Some(written("")) })

@@ -13,8 +13,10 @@ use tidegate_types::{
 };
 use tokio::time::Instant;
 
-use super::calls::{Access, Begin, Call, KafkaCall, PlannedBatch, Reply, RequestKey, Sealed, Write, Written};
-use super::decisions::{Decision, Step, Transactions};
+use super::calls::{
+    Access, Begin, Call, GuardsRevoked, KafkaCall, PlannedBatch, Reply, RequestKey, Write, WrittenStep,
+};
+use super::decisions::{CallBatch, Decision, Transactions};
 use super::log_record::LogRecord;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -37,29 +39,29 @@ impl Coordinator {
         Self { machine, log: Vec::new(), epoch: 0, now: Instant::now(), wall: Timestamp::from_millis(1 << 40) }
     }
 
-    fn step<T>(&mut self, run: impl FnOnce(&mut Transactions, &mut Step) -> T) -> T {
-        let mut step = Step::new(self.now, self.wall);
-        let result = run(&mut self.machine, &mut step);
-        self.log.append(&mut step.records);
+    fn in_batch<T>(&mut self, run: impl FnOnce(&mut Transactions, &mut CallBatch) -> T) -> T {
+        let mut batch = CallBatch::new(self.now, self.wall);
+        let result = run(&mut self.machine, &mut batch);
+        self.log.append(&mut batch.records);
         self.machine.woken.clear();
         result
     }
 
     fn call(&mut self, call: Call) -> Result<Decision, Error> {
-        self.step(|machine, step| machine.answer(call, step))
+        self.in_batch(|machine, batch| machine.answer(call, batch))
     }
 
     /// Ends the transaction of a client that keeps its epoch.
-    fn seal_and_end(
+    fn revoke_and_end(
         &mut self,
         producer: ProducerEpoch,
         outcome: Outcome,
         first_offsets: Vec<(PartitionRef, Offset)>,
     ) -> Result<Decision, Error> {
-        let end = |sealed| kafka(KafkaCall::End { producer, outcome, keeps_epoch: true, sealed });
+        let end = |revoked| kafka(KafkaCall::End { producer, outcome, keeps_epoch: true, revoked });
         let first = self.call(end(None))?;
-        let Reply::Seal { round, .. } = first.reply else { return Ok(first) };
-        self.call(end(Some(Sealed { round, first_offsets })))
+        let Reply::RevokeGuards { round, .. } = first.reply else { return Ok(first) };
+        self.call(end(Some(GuardsRevoked { round, first_offsets })))
     }
 
     /// Replaces the machine by one that knows only the log.
@@ -70,7 +72,7 @@ impl Coordinator {
         for record in &self.log {
             self.machine.replay(&record.key, record.value.as_deref()).unwrap();
         }
-        self.step(Transactions::begin);
+        self.in_batch(Transactions::begin);
     }
 }
 
@@ -93,9 +95,9 @@ fn write(attempt: u64) -> Write {
     Write { attempt, content: 0, node: NodeId::new(1), online_since: Some(1), batches, offsets: None, receipts: None }
 }
 
-fn written(results: &str) -> Written {
+fn written(results: &str) -> WrittenStep {
     let offsets = vec![Offset::ZERO..Offset::ZERO.next(); 2];
-    Written { offsets, durability: Durability::Fsync, results: results.to_owned() }
+    WrittenStep { offsets, durability: Durability::Fsync, results: results.to_owned() }
 }
 
 fn long() -> Begin {

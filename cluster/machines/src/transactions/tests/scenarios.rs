@@ -98,7 +98,7 @@ fn add(producer: ProducerEpoch) -> KafkaCall {
 }
 
 fn end(producer: ProducerEpoch) -> KafkaCall {
-    KafkaCall::End { producer, outcome: Outcome::Commit, keeps_epoch: false, sealed: None }
+    KafkaCall::End { producer, outcome: Outcome::Commit, keeps_epoch: false, revoked: None }
 }
 
 /// No timer has run in between, and the wall clock does not count.
@@ -268,14 +268,14 @@ fn steps_have_a_limit_on_their_results_and_on_their_time() {
 
 /// A partition may have taken a batch since its seal: it has got a pass, or another coordinator may have given one.
 #[test]
-fn a_pass_or_a_failover_makes_the_seals_worthless() {
+fn a_verification_or_a_failover_restarts_guard_revocation() {
     let mut coordinator = Coordinator::new();
     let producer = coordinator.kafka(INIT).unwrap();
     coordinator.kafka(add(producer)).unwrap();
     let next_round = |coordinator: &mut Coordinator, round: Option<u64>| {
-        let sealed = round.map(|round| Sealed { round, first_offsets: Vec::new() });
-        let end = KafkaCall::End { producer, outcome: Outcome::Abort, keeps_epoch: true, sealed };
-        if let Reply::Seal { round, .. } = coordinator.ask(kafka(end)).unwrap() { Some(round) } else { None }
+        let revoked = round.map(|round| GuardsRevoked { round, first_offsets: Vec::new() });
+        let end = KafkaCall::End { producer, outcome: Outcome::Abort, keeps_epoch: true, revoked };
+        if let Reply::RevokeGuards { round, .. } = coordinator.ask(kafka(end)).unwrap() { Some(round) } else { None }
     };
 
     let verify = KafkaCall::Verify { producer, partitions: vec![partition(0)] };
@@ -438,7 +438,7 @@ fn a_late_copy_of_a_begin_changes_nothing() {
 
 /// Otherwise many small calls could make an append that the partition refuses, and the coordinator would start again.
 #[test]
-fn partitions_count_for_the_size_of_a_step() {
+fn partitions_count_for_the_size_of_a_call_batch() {
     let mut coordinator = Coordinator::new();
     let Ok(Reply::Producer(producer)) = coordinator.ask(kafka(INIT)) else { panic!("no producer") };
     let partitions = (0..1_000).map(partition).collect();
@@ -457,7 +457,7 @@ fn an_end_on_an_old_connection_is_refused_also_by_the_next_coordinator() {
         Some(ClientConnection { number, accepted_at: coordinator.now })
     };
     let is_taken = |coordinator: &mut Coordinator, connection| {
-        let call = KafkaCall::End { producer, outcome: Outcome::Commit, keeps_epoch: true, sealed: None };
+        let call = KafkaCall::End { producer, outcome: Outcome::Commit, keeps_epoch: true, revoked: None };
         coordinator.call(Call::Kafka { name: name(), call, connection }).is_ok()
     };
 

@@ -15,7 +15,7 @@ use tidegate_types::{ClusterId, LeaderEpoch, NodeId, PartitionIndex, Timestamp, 
 use uuid::Uuid;
 
 pub use self::rejection::CommandRejection;
-use super::evidence::LogTip;
+use super::election::LogEnd;
 use super::history::HistoryChange;
 use super::node::{KafkaAddress, NodeProcess};
 use super::queue::{QueueDefinition, QueueId};
@@ -399,7 +399,7 @@ pub struct InSyncChange {
     pub joining: Vec<(NodeId, u64)>,
     /// Confirms the in-sync replicas: all have the log with which the leader began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub floor: Option<LogTip>,
+    pub epoch_start: Option<LogEnd>,
 }
 
 /// The log of one replica.
@@ -411,7 +411,7 @@ pub struct LogReport {
     pub leader_epoch: LeaderEpoch,
     /// Where the log ends; `None` if it cannot be opened.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub tip: Option<LogTip>,
+    pub log_end: Option<LogEnd>,
 }
 
 /// An election that an operator can ask for.

@@ -3,7 +3,7 @@
 use super::*;
 
 fn ack(queue: &mut Queue, grant: &[Delivery]) {
-    grant.iter().for_each(|delivery| assert_eq!(queue.settle(delivery.receipt, Verdict::Ack, None), Outcome::Ok));
+    grant.iter().for_each(|delivery| assert_eq!(queue.settle(delivery.receipt, AckType::Ack, None), Outcome::Ok));
 }
 
 /// The offsets that a worker gets which acknowledges each record before the next.
@@ -36,7 +36,7 @@ fn due_and_failed_records_go_before_others_of_their_level() {
     let mut queue = queue_with(ordered(Order::Priority), QueueLimits::default());
     feed(&mut queue, [record(0, 0), record(1, 0), ScannedRecord { due: Some(after(50)), ..record(2, 0) }]);
     let failed = receive(&mut queue, 1)[0].receipt;
-    queue.settle(failed, Verdict::Nack { delay_ms: Some(50) }, None);
+    queue.settle(failed, AckType::Nack { delay_ms: Some(50) }, None);
     feed(&mut queue, [ScannedRecord { priority: Priority::new(5).unwrap(), ..record(3, 0) }]);
 
     pass(&mut queue, 50);
@@ -63,7 +63,7 @@ fn a_limit_stalls_the_queue_and_drops_nothing() {
     for (limits, stall, leased, scans) in [
         (QueueLimits { waiting_bytes: 100, ..usual }, Limit::WaitingBytes, 4, false),
         (QueueLimits { leased: 2, ..usual }, Limit::Leased, 2, true),
-        (QueueLimits { tried: 3, ..usual }, Limit::Tried, 3, false),
+        (QueueLimits { in_flight: 3, ..usual }, Limit::InFlight, 3, false),
     ] {
         let mut queue = queue_with(QueueRules::default(), limits);
         feed(&mut queue, (0..9).map(|at| record(at, 0)));
@@ -93,7 +93,7 @@ fn a_poisoned_record_dies_alone() {
             [LEASE_MS.into(), 2_000_000].into_iter().for_each(|millis| pass(&mut queue, millis));
             for letter in Vec::from_iter(queue.dead_letters(..)) {
                 dead.push((letter.address.offset.get(), letter.reason, letter.failures));
-                queue.bury(letter.serial, End::Dead);
+                queue.finish_dead_letter(letter.serial, End::Dead);
             }
         }
         assert_eq!(dead, [(1, DeadReason::Failures, max_deliveries)]);
@@ -105,9 +105,9 @@ fn a_poisoned_record_dies_alone() {
 fn a_dead_letter_has_the_start_of_the_last_error() {
     let mut queue = queue_with(QueueRules::default(), QueueLimits::default());
     feed(&mut queue, [record(0, 0)]);
-    for (verdict, error) in [(Verdict::Nack { delay_ms: Some(0) }, Some("€".repeat(99))), (Verdict::Reject, None)] {
+    for (ack_type, error) in [(AckType::Nack { delay_ms: Some(0) }, Some("€".repeat(99))), (AckType::Reject, None)] {
         let receipt = receive(&mut queue, 1)[0].receipt;
-        queue.settle(receipt, verdict, error.as_deref());
+        queue.settle(receipt, ack_type, error.as_deref());
     }
 
     let letter = queue.dead_letters(..).next().unwrap();
@@ -172,15 +172,15 @@ fn a_full_queue_gives_a_due_record_first() {
 
 #[test]
 fn stuck_keys_leave_room_for_others() {
-    let mut queue = queue_with(ordered(Order::Key), QueueLimits { tried: 20, ..QueueLimits::default() });
+    let mut queue = queue_with(ordered(Order::Key), QueueLimits { in_flight: 20, ..QueueLimits::default() });
     feed(&mut queue, (0..50).map(|at| record(at, 1 + at / 10)));
 
     for _ in 0..5 {
         for delivery in queue.receive(Receive { per_key: 10, ..request(10) }, |_| true) {
-            queue.settle(delivery.receipt, Verdict::Nack { delay_ms: None }, None);
+            queue.settle(delivery.receipt, AckType::Nack { delay_ms: None }, None);
         }
     }
-    assert_eq!(queue.state().counts().timed, 5);
+    assert_eq!(queue.state().counts().delayed, 5);
 }
 
 #[test]
@@ -220,12 +220,12 @@ fn a_node_gives_back_only_what_no_other_answer_has() {
     let mut receive = |key| queue.receive(Receive { request: Some(key), ..request(1) }, |_| true)[0].receipt;
     let [single, repeated, _, before_failover] = [1, 2, 2, 3].map(&mut receive);
 
-    assert_eq!(queue.settle(single, Verdict::Unsent, None), Outcome::Ok);
-    assert_eq!(queue.settle(repeated, Verdict::Unsent, None), Outcome::LeaseLost);
+    assert_eq!(queue.settle(single, AckType::Unsent, None), Outcome::Ok);
+    assert_eq!(queue.settle(repeated, AckType::Unsent, None), Outcome::LeaseLost);
 
     let state = replayed(&checkpoint(queue.state()));
     let mut next = Queue::new(state, QueueRules::default(), QueueLimits::default(), queue.now, 7);
-    assert_eq!(next.settle(before_failover, Verdict::Unsent, None), Outcome::LeaseLost);
+    assert_eq!(next.settle(before_failover, AckType::Unsent, None), Outcome::LeaseLost);
     assert_eq!((next.state().counts().ready, next.state().counts().leased), (1, 2));
 }
 

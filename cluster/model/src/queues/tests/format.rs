@@ -3,9 +3,9 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::queues::backlog::{Backlog, Waiting};
+use crate::queues::backlog::{Backlog, BacklogEntry};
 use crate::queues::event::Event;
-use crate::queues::terms::{LaneId, Lease, Mark, NEVER, Stage, Timer, Tried};
+use crate::queues::terms::{FifoId, InFlight, Lease, Mark, NEVER, Stage, Timer};
 
 /// Each variant of each stored type.
 fn one_of_each() -> Vec<Event> {
@@ -15,14 +15,15 @@ fn one_of_each() -> Vec<Event> {
     let at = Timestamp::from_millis(5);
     let priority = Priority::DEFAULT;
     let key = NonZeroU64::new(6);
-    let lane = LaneId::Unordered { source, priority, is_due: true };
+    let fifo = FifoId::Unordered { source, priority, is_due: true };
     let records = [(address, at), (Address { offset: offset(299), ..address }, NEVER)];
-    let records = records.into_iter().map(|(address, expires)| Waiting { address, expires }).collect();
-    let tried = Tried { lease: Some(8), failures: 2, timeouts: 1, error: Some("e".into()), ..Tried::new(7, lane, at) };
+    let records = records.into_iter().map(|(address, expires)| BacklogEntry { address, expires }).collect();
+    let in_flight =
+        InFlight { lease: Some(8), failures: 2, timeouts: 1, error: Some("e".into()), ..InFlight::new(7, fifo, at) };
 
     let reasons = [DeadReason::Failures, DeadReason::Rejected, DeadReason::Expired, DeadReason::InvalidHeader];
-    let stages = [Stage::Ready, Stage::Leased { length_ms: 9 }, Stage::Timed { due: at }];
-    let stages = stages.into_iter().chain(reasons.map(|reason| Stage::Dying { reason }));
+    let stages = [Stage::Ready, Stage::Leased { length_ms: 9 }, Stage::Delayed { due: at }];
+    let stages = stages.into_iter().chain(reasons.map(|reason| Stage::DeadLettering { reason }));
     let ends = [End::Acknowledged, End::Dead, End::Expired, End::Compacted, End::Lost, End::Skipped];
 
     let mut events = vec![
@@ -30,13 +31,13 @@ fn one_of_each() -> Vec<Event> {
         Event::Marked { source, offsets: offsets.clone(), mark: Some(Mark::Unread) },
         Event::Marked { source, offsets: offsets.clone(), mark: Some(Mark::Read) },
         Event::ReadIn { source, epoch: LeaderEpoch::new(4) },
-        Event::Queued { lane: LaneId::Key(key.unwrap()), records },
+        Event::Queued { fifo: FifoId::Key(key.unwrap()), records },
         Event::Delayed(Timer { due: at, source, offset: address.offset, expires: NEVER, key, priority }),
         Event::Due { at, most: 2 },
-        Event::Taken { lane, count: 2 },
-        Event::Dropped { lane, count: 2 },
+        Event::Taken { fifo, count: 2 },
+        Event::Dropped { fifo, count: 2 },
         Event::Removed { source, offsets: offsets.clone() },
-        Event::Added { address, tried },
+        Event::Added { address, in_flight },
         Event::Granted { number: 8, lease: Lease { holder: "w".into(), request: Some(10) } },
         Event::Leased { number: 8, length_ms: 9, records: vec![address] },
         Event::Failed { address, is_timeout: true, error: None },
@@ -46,7 +47,7 @@ fn one_of_each() -> Vec<Event> {
     ];
     events.extend(stages.map(|stage| Event::Moved { address, stage }));
     events.extend(ends.map(|end| Event::Counted { end, count: 2 }));
-    events.push(Event::Moved { address, stage: Stage::Dying { reason: DeadReason::FilterTooExpensive } });
+    events.push(Event::Moved { address, stage: Stage::DeadLettering { reason: DeadReason::FilterTooExpensive } });
     events.push(Event::Locked { address, producer_id: Some(11) });
     events
 }
@@ -87,9 +88,9 @@ fn a_record_that_is_queued_twice_causes_no_panic() {
 fn stored_life() -> Vec<u8> {
     let mut queue = queue_with(ordered(Order::Key), QueueLimits::default());
     feed(&mut queue, (0..9).map(|at| ScannedRecord { due: Some(after(at / 8)), ..record(at, at % 4) }));
-    for verdict in [Verdict::Ack, Verdict::Nack { delay_ms: None }, Verdict::Reject] {
+    for ack_type in [AckType::Ack, AckType::Nack { delay_ms: None }, AckType::Reject] {
         let grant = queue.receive(Receive { per_key: 2, request: Some(1), ..request(3) }, |_| true);
-        queue.settle(grant[0].receipt, verdict, None);
+        queue.settle(grant[0].receipt, ack_type, None);
         pass(&mut queue, LEASE_MS.into());
     }
     queue.trim(&[(FIRST, offset(4))].into()).unwrap();
@@ -109,7 +110,7 @@ proptest! {
             let mut queue = Queue::new(state, ordered(Order::Key), QueueLimits::default(), now, 0);
             for _ in 0..5 {
                 pass(&mut queue, 2_000);
-                receive(&mut queue, 9).iter().for_each(|it| _ = queue.settle(it.receipt, Verdict::Lost, None));
+                receive(&mut queue, 9).iter().for_each(|it| _ = queue.settle(it.receipt, AckType::Lost, None));
             }
             assert_eq!(replayed(&checkpoint(queue.state())).counts(), queue.state().counts());
         }
@@ -119,7 +120,7 @@ proptest! {
     fn a_backlog_returns_what_it_has_got(
         records in prop::collection::vec((0..3_u32, 0..=Offset::MAX.get(), prop::option::of(any::<i64>())), 1..40),
     ) {
-        let records = Vec::from_iter(records.into_iter().map(|(source, at, expires)| Waiting {
+        let records = Vec::from_iter(records.into_iter().map(|(source, at, expires)| BacklogEntry {
             address: Address { source: SourceIndex(source), offset: offset(at) },
             expires: expires.map_or(NEVER, Timestamp::from_millis),
         }));

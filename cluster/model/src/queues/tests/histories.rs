@@ -11,22 +11,22 @@ use super::*;
 
 const SOURCES: [SourceIndex; 3] = [FIRST, SourceIndex(1), DEAD_LETTERS];
 const SCAN_MAX: u64 = 8;
-const TIGHT: QueueLimits = QueueLimits { ready: 3, waiting_bytes: 2_000, leased: 5, tried: 8 };
-const VERDICTS: [Verdict; 14] = [
-    Verdict::Ack,
-    Verdict::Ack,
-    Verdict::Ack,
-    Verdict::Nack { delay_ms: None },
-    Verdict::Nack { delay_ms: Some(0) },
-    Verdict::Nack { delay_ms: Some(700) },
-    Verdict::Reject,
-    Verdict::Extend { lease_ms: Some(100) },
-    Verdict::Extend { lease_ms: Some(3_000) },
-    Verdict::Release,
-    Verdict::Extend { lease_ms: None },
-    Verdict::Postpone { delay_ms: 300 },
-    Verdict::Compacted,
-    Verdict::Lost,
+const TIGHT: QueueLimits = QueueLimits { ready: 3, waiting_bytes: 2_000, leased: 5, in_flight: 8 };
+const ACK_TYPES: [AckType; 14] = [
+    AckType::Ack,
+    AckType::Ack,
+    AckType::Ack,
+    AckType::Nack { delay_ms: None },
+    AckType::Nack { delay_ms: Some(0) },
+    AckType::Nack { delay_ms: Some(700) },
+    AckType::Reject,
+    AckType::Extend { lease_ms: Some(100) },
+    AckType::Extend { lease_ms: Some(3_000) },
+    AckType::Release,
+    AckType::Extend { lease_ms: None },
+    AckType::Postpone { delay_ms: 300 },
+    AckType::Compacted,
+    AckType::Lost,
 ];
 
 #[derive(Debug, Clone)]
@@ -48,7 +48,7 @@ enum Move {
     },
     Settle {
         back: usize,
-        verdict: Verdict,
+        ack_type: AckType,
     },
     Lock {
         backs: Vec<usize>,
@@ -64,7 +64,7 @@ enum Move {
     JumpWall {
         millis: i64,
     },
-    Bury,
+    DeadLetter,
     Choose {
         from: Index,
         count: u64,
@@ -123,14 +123,14 @@ fn any_move() -> impl Strategy<Value = Move> {
         40 => receive.prop_map(|(max_records, per_key, request, without)| {
             Move::Receive { max_records, per_key, request, without }
         }),
-        50 => (0..8_usize, select(&VERDICTS)).prop_map(|(back, verdict)| Move::Settle { back, verdict }),
+        50 => (0..8_usize, select(&ACK_TYPES)).prop_map(|(back, ack_type)| Move::Settle { back, ack_type }),
         15 => (prop::collection::vec(0..4_usize, 1..3), 0..2_i64)
             .prop_map(|(backs, producer_id)| Move::Lock { backs, producer_id }),
         8 => (0..2_i64, any::<bool>())
             .prop_map(|(producer_id, is_committed)| Move::Unlock { producer_id, is_committed }),
         20 => select(&[1, 99, 100, 400, 1_000]).prop_map(|millis| Move::Pass { millis }),
         2 => (-3_000..3_000_i64).prop_map(|millis| Move::JumpWall { millis }),
-        8 => Just(Move::Bury),
+        8 => Just(Move::DeadLetter),
         4 => (place(), 1..4_u64, choice).prop_map(|(from, count, choice)| Move::Choose { from, count, choice }),
         1 => (source(), place()).prop_map(|(source, to)| Move::Trim { source, to }),
         1 => (source(), place()).prop_map(|(source, to)| Move::Truncate { source, to }),
@@ -188,7 +188,7 @@ struct World {
     stored: Vec<Vec<u8>>,
     receipts: Vec<Receipt>,
     leases: BTreeMap<u128, u64>,
-    buried: BTreeSet<u64>,
+    dead_lettered: BTreeSet<u64>,
     reported_losses: u64,
 }
 
@@ -204,7 +204,7 @@ impl World {
             logs: Default::default(),
             receipts: Vec::new(),
             leases: BTreeMap::new(),
-            buried: BTreeSet::new(),
+            dead_lettered: BTreeSet::new(),
             reported_losses: 0,
         }
     }
@@ -216,9 +216,9 @@ impl World {
             Move::Receive { max_records, per_key, request: key, without } => {
                 self.receive(Receive { per_key, request: key, ..request(max_records) }, without);
             }
-            Move::Settle { back, verdict } => {
+            Move::Settle { back, ack_type } => {
                 if let Some(&receipt) = self.receipts.iter().nth_back(back) {
-                    self.settle(receipt, verdict);
+                    self.settle(receipt, ack_type);
                 }
             }
             Move::Lock { ref backs, producer_id } => {
@@ -242,7 +242,7 @@ impl World {
                 self.queue.end_leases();
                 self.follow_clock();
             }
-            Move::Bury => self.bury(),
+            Move::DeadLetter => self.finish_dead_letter(),
             Move::Choose { from, count, choice } => self.choose(from, count, choice),
             Move::Trim { source, to } => self.trim(source, to),
             Move::Truncate { source, to } => self.truncate(source, to),
@@ -283,7 +283,7 @@ impl World {
             priority: Priority::new(new.level).unwrap(),
             due: new.delay_ms.map(from_now),
             expires: new.ttl_ms.map(from_now),
-            dies_of: new.has_invalid_header.then_some(DeadReason::InvalidHeader),
+            dead_reason: new.has_invalid_header.then_some(DeadReason::InvalidHeader),
             ..record(log.end(), new.key)
         }));
     }
@@ -331,23 +331,23 @@ impl World {
         grant
     }
 
-    fn settle(&mut self, receipt: Receipt, verdict: Verdict) {
+    fn settle(&mut self, receipt: Receipt, ack_type: AckType) {
         let before = self.queue.take_events();
         self.stored.push(before.encode());
         for is_repeated in [false, true] {
-            let outcome = self.queue.settle(receipt, verdict, None);
-            assert_eq!(outcome, self.model.settle(receipt, verdict));
+            let outcome = self.queue.settle(receipt, ack_type, None);
+            assert_eq!(outcome, self.model.settle(receipt, ack_type));
 
             let events = self.queue.take_events();
-            let may_change = outcome == Outcome::Ok && (!is_repeated || matches!(verdict, Verdict::Extend { .. }));
+            let may_change = outcome == Outcome::Ok && (!is_repeated || matches!(ack_type, AckType::Extend { .. }));
             assert!(may_change || events.is_empty(), "a stale or repeated verdict changes the queue");
             self.stored.push(events.encode());
         }
     }
 
-    fn bury(&mut self) {
+    fn finish_dead_letter(&mut self) {
         for letter in Vec::from_iter(self.queue.dead_letters(..)) {
-            assert!(self.buried.insert(letter.serial), "two dead letters have one identity");
+            assert!(self.dead_lettered.insert(letter.serial), "two dead letters have one identity");
             assert!(self.model.rules.max_deliveries.is_none_or(|most| letter.failures <= most));
 
             let entries = &self.logs[letter.address.source.place()].entries;
@@ -355,7 +355,7 @@ impl World {
             let copy = ScannedRecord { offset: offset(self.logs[DEAD_LETTERS.place()].end()), ..*original };
             self.logs[DEAD_LETTERS.place()].entries.push(Some(copy));
 
-            (0..2).for_each(|_| self.queue.bury(letter.serial, End::Dead));
+            (0..2).for_each(|_| self.queue.finish_dead_letter(letter.serial, End::Dead));
             self.model.end(letter.address, End::Dead);
         }
 
@@ -387,7 +387,10 @@ impl World {
 
         self.model.count(End::Lost, log.unread.extract_if(..log.start, |_| true).count() as u64);
         self.model.end_all(End::Lost, |address, open| {
-            address.source == source && address.offset < start && open.turn.is_none() && open.phase != Phase::Dying
+            address.source == source
+                && address.offset < start
+                && open.turn.is_none()
+                && open.phase != Phase::DeadLettering
         });
     }
 
@@ -405,8 +408,8 @@ impl World {
     }
 
     fn follow_expiries(&mut self) {
-        let dying = self.queue.dead_letters(..).map(|letter| letter.address).collect();
-        self.model.follow_expiries(&open_records(self.queue.state()), &dying);
+        let dead_lettering = self.queue.dead_letters(..).map(|letter| letter.address).collect();
+        self.model.follow_expiries(&open_records(self.queue.state()), &dead_lettering);
     }
 
     fn compare(&mut self) {
@@ -421,7 +424,9 @@ impl World {
 
         // The last scan can exceed a limit.
         let limits = self.queue.limits;
-        assert!(leased <= limits.leased && state.tried.len() < limits.tried + usize::try_from(SCAN_MAX).unwrap());
+        assert!(
+            leased <= limits.leased && state.in_flight.len() < limits.in_flight + usize::try_from(SCAN_MAX).unwrap()
+        );
 
         let unreported: u64 = self.queue.losses().map(|(.., loss)| loss.numbers.end - loss.numbers.start).sum();
         assert_eq!(unreported + self.reported_losses, state.totals().get(&End::Lost).copied().unwrap_or(0));
@@ -440,10 +445,15 @@ impl World {
             let open = self.model.open.keys().filter(|it| it.source == source).map(|it| it.offset.get());
             assert_eq!(Vec::from_iter(named), Vec::from_iter(open), "a backup would have other records");
         }
-        let states =
-            [RecordState::Ready, RecordState::Waiting, RecordState::Timed, RecordState::Leased, RecordState::Dying];
+        let states = [
+            RecordState::Ready,
+            RecordState::Blocked,
+            RecordState::Delayed,
+            RecordState::Leased,
+            RecordState::DeadLettering,
+        ];
         let shown = states.map(|wanted| state.records_in(wanted, usize::MAX).len());
-        assert_eq!(shown, [counts.ready, counts.waiting, counts.timed, counts.leased, counts.dying]);
+        assert_eq!(shown, [counts.ready, counts.blocked, counts.delayed, counts.leased, counts.dead_lettering]);
 
         if let Some(work) = self.model.next_work().filter(|_| self.queue.limits != TIGHT) {
             assert!(self.queue.next_check().is_some_and(|check| check <= work), "the queue would sleep too long");
@@ -460,9 +470,9 @@ impl World {
             }
             SOURCES.iter().for_each(|&source| self.play(&Move::Scan { source, most: SCAN_MAX }));
             for delivery in self.receive(Receive { per_key: 3, ..request(5) }, None) {
-                self.settle(delivery.receipt, Verdict::Ack);
+                self.settle(delivery.receipt, AckType::Ack);
             }
-            self.play(&Move::Bury);
+            self.play(&Move::DeadLetter);
             self.play(&Move::Pass { millis: 400 });
         }
         panic!("the queue is stuck: {:?}", self.queue.state().counts());
@@ -470,21 +480,33 @@ impl World {
 }
 
 fn open_records(state: &State) -> BTreeSet<Address> {
-    let waiting = state.lanes.backlogs().flat_map(|(_, backlog)| backlog.iter()).map(|record| record.address);
+    let waiting = state.fifos.backlogs().flat_map(|(_, backlog)| backlog.iter()).map(|record| record.address);
     let delayed = state.timers.iter().map(|timer| timer.address());
-    waiting.chain(delayed).chain(state.tried.keys().copied()).collect()
+    waiting.chain(delayed).chain(state.in_flight.keys().copied()).collect()
 }
 
 /// All fields but the order of turns. It does not use the checkpoint, which may lack a field.
 fn described(state: &State) -> String {
-    let State { sources, lanes, timers, tried, leases, locks, next_lease, next_serial, totals, .. } = state;
-    let backlogs = Vec::from_iter(lanes.backlogs().map(|(id, backlog)| (id, Vec::from_iter(backlog.iter()))));
+    let State { sources, fifos, timers, in_flight, leases, locks, next_lease, next_serial, totals, .. } = state;
+    let backlogs = Vec::from_iter(fifos.backlogs().map(|(id, backlog)| (id, Vec::from_iter(backlog.iter()))));
     let mut timers = Vec::from_iter(timers.iter());
     timers.sort_unstable();
     let requests = BTreeMap::from_iter(&state.lease_of_request);
     format!(
         "{:?}",
-        (sources, backlogs, timers, tried, leases, locks, requests, next_lease, next_serial, totals, state.counts())
+        (
+            sources,
+            backlogs,
+            timers,
+            in_flight,
+            leases,
+            locks,
+            requests,
+            next_lease,
+            next_serial,
+            totals,
+            state.counts()
+        )
     )
 }
 

@@ -32,7 +32,7 @@ fn source_id(partition: u32, has_dead_letters: bool) -> SourceId {
 fn record(at: u64, key: u64) -> ScannedRecord {
     let key = NonZeroU64::new(key);
     let priority = Priority::DEFAULT;
-    ScannedRecord { offset: offset(at), key, priority, due: None, expires: None, dies_of: None }
+    ScannedRecord { offset: offset(at), key, priority, due: None, expires: None, dead_reason: None }
 }
 
 fn after(millis: u64) -> Timestamp {

@@ -15,7 +15,7 @@ pub(super) enum Phase {
         length: Duration,
         until: Instant,
     },
-    Dying,
+    DeadLettering,
 }
 
 const READY: Phase = Phase::Idle { earliest: Timestamp::from_millis(0), latest: Timestamp::from_millis(0) };
@@ -63,15 +63,15 @@ impl Model {
 
     pub(super) fn admit(&mut self, source: SourceIndex, mut record: ScannedRecord) {
         if source == DEAD_LETTERS {
-            record = ScannedRecord { due: None, expires: None, dies_of: None, ..record };
+            record = ScannedRecord { due: None, expires: None, dead_reason: None, ..record };
         }
         let due = record.due.filter(|due| *due > self.now.wall);
         let phase = due.map_or(READY, |due| Phase::Idle { earliest: due, latest: due });
         let open = Open {
             record,
-            key: record.key.filter(|_| self.rules.order == Order::Key && record.dies_of.is_none()),
+            key: record.key.filter(|_| self.rules.order == Order::Key && record.dead_reason.is_none()),
             was_delayed: due.is_some(),
-            phase: if record.dies_of.is_some() { Phase::Dying } else { phase },
+            phase: if record.dead_reason.is_some() { Phase::DeadLettering } else { phase },
             turn: None,
             lease: None,
             lock: None,
@@ -175,8 +175,8 @@ impl Model {
             assert_eq!((delivery.receipt.lease, delivery.number), (number, open.failures + 1));
 
             let is_last_chance = Some(open.failures + 1) == self.rules.max_deliveries;
-            let goes_alone = open.timeouts >= 2 || (open.timeouts == 1 && is_last_chance);
-            assert!(!goes_alone || grant.len() == 1, "a record that kills its workers has company");
+            let needs_isolation = open.timeouts >= 2 || (open.timeouts == 1 && is_last_chance);
+            assert!(!needs_isolation || grant.len() == 1, "a record that kills its workers has company");
             self.check_key(address, number, request.per_key);
 
             let length = Duration::from_millis(request.lease_ms.into());
@@ -206,29 +206,29 @@ impl Model {
         assert!(together <= per_key);
     }
 
-    pub(super) fn settle(&mut self, Receipt { address, lease }: Receipt, verdict: Verdict) -> Outcome {
+    pub(super) fn settle(&mut self, Receipt { address, lease }: Receipt, ack_type: AckType) -> Outcome {
         let Some(open) = self.open.get(&address) else { return Outcome::Finished };
         let is_leased = matches!(open.phase, Phase::Leased { .. });
-        match verdict {
+        match ack_type {
             // A seek has made the record new.
-            _ if open.turn.is_none() && open.phase != Phase::Dying => return Outcome::Finished,
-            _ if open.lease != Some(lease) || open.phase == Phase::Dying => return Outcome::LeaseLost,
+            _ if open.turn.is_none() && open.phase != Phase::DeadLettering => return Outcome::Finished,
+            _ if open.lease != Some(lease) || open.phase == Phase::DeadLettering => return Outcome::LeaseLost,
             _ if open.lock.is_some() => return Outcome::InTransaction,
-            _ if !is_leased && verdict != Verdict::Ack => return Outcome::LeaseOver,
-            Verdict::Ack | Verdict::Nack { .. } | Verdict::Reject if !self.is_next(address) => {
+            _ if !is_leased && ack_type != AckType::Ack => return Outcome::LeaseOver,
+            AckType::Ack | AckType::Nack { .. } | AckType::Reject if !self.is_next(address) => {
                 return Outcome::OutOfOrder;
             }
-            Verdict::Ack => self.end(address, End::Acknowledged),
-            Verdict::Compacted => self.end(address, End::Compacted),
-            Verdict::Lost => self.end(address, End::Lost),
-            Verdict::Nack { delay_ms } => self.fail(address, delay_ms),
-            Verdict::Reject => self.take_back(address, Phase::Dying),
-            Verdict::Postpone { delay_ms } if self.is_next(address) => {
+            AckType::Ack => self.end(address, End::Acknowledged),
+            AckType::Compacted => self.end(address, End::Compacted),
+            AckType::Lost => self.end(address, End::Lost),
+            AckType::Nack { delay_ms } => self.fail(address, delay_ms),
+            AckType::Reject => self.take_back(address, Phase::DeadLettering),
+            AckType::Postpone { delay_ms } if self.is_next(address) => {
                 let due = self.now.wall.after(Duration::from_millis(delay_ms.into()));
                 self.take_back(address, Phase::Idle { earliest: due, latest: due });
             }
-            Verdict::Release | Verdict::Unsent | Verdict::Postpone { .. } => self.take_back(address, READY),
-            Verdict::Extend { lease_ms } => {
+            AckType::Release | AckType::Unsent | AckType::Postpone { .. } => self.take_back(address, READY),
+            AckType::Extend { lease_ms } => {
                 let Phase::Leased { length, .. } = open.phase else { unreachable!() };
                 let length = lease_ms.map_or(length, |millis| Duration::from_millis(millis.into()));
                 self.open.get_mut(&address).unwrap().phase = Phase::Leased { length, until: self.now.instant + length };
@@ -289,7 +289,7 @@ impl Model {
         let open = self.open.get_mut(&address).unwrap();
         open.failures += 1;
         if Some(open.failures) == self.rules.max_deliveries {
-            return self.take_back(address, Phase::Dying);
+            return self.take_back(address, Phase::DeadLettering);
         }
 
         let Backoff { first_ms, max_ms, .. } = self.rules.backoff;
@@ -308,10 +308,10 @@ impl Model {
     }
 
     /// A queue chooses when it ends expired records. This takes over its choice.
-    pub(super) fn follow_expiries(&mut self, kept: &BTreeSet<Address>, dying: &BTreeSet<Address>) {
+    pub(super) fn follow_expiries(&mut self, kept: &BTreeSet<Address>, dead_lettering: &BTreeSet<Address>) {
         for (address, open) in self.open.clone() {
             let is_gone = !kept.contains(&address);
-            if !is_gone && dying.contains(&address) == (open.phase == Phase::Dying) {
+            if !is_gone && dead_lettering.contains(&address) == (open.phase == Phase::DeadLettering) {
                 continue;
             }
             let may_expire = self.has_expired(&open) && matches!(open.phase, Phase::Idle { .. });
@@ -321,7 +321,7 @@ impl Model {
             if is_gone {
                 self.end(address, End::Expired);
             } else {
-                self.open.get_mut(&address).unwrap().phase = Phase::Dying;
+                self.open.get_mut(&address).unwrap().phase = Phase::DeadLettering;
             }
         }
     }

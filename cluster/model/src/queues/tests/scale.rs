@@ -21,11 +21,11 @@ fn a_stuck_key_blocks_only_itself() {
     for _ in 0..1_000 {
         for Delivery { receipt, .. } in receive(&mut queue, 8) {
             let is_stuck = receipt.address.offset == Offset::ZERO;
-            queue.settle(receipt, if is_stuck { Verdict::Nack { delay_ms: None } } else { Verdict::Ack }, None);
+            queue.settle(receipt, if is_stuck { AckType::Nack { delay_ms: None } } else { AckType::Ack }, None);
         }
     }
     assert_eq!(queue.state().totals(), &Totals::from([(End::Acknowledged, 1_000)]));
-    assert_eq!(queue.state().counts(), Counts { timed: 1, waiting: 998_999, ..Counts::default() });
+    assert_eq!(queue.state().counts(), Counts { delayed: 1, blocked: 998_999, ..Counts::default() });
     assert!(queue.state().waiting_bytes() as u64 <= 2 * MILLION);
 }
 
@@ -34,7 +34,7 @@ fn one_call_ends_a_bounded_number_of_timers_and_leases() {
     let mut queue = queue_with(QueueRules::default(), QueueLimits::default());
     feed(&mut queue, (0..15_000).map(|at| ScannedRecord { due: Some(after(1)), ..record(at, 0) }));
     pass(&mut queue, 1);
-    assert_eq!((queue.state().counts().timed, queue.next_check()), (4_760, Some(queue.now.instant)));
+    assert_eq!((queue.state().counts().delayed, queue.next_check()), (4_760, Some(queue.now.instant)));
 
     receive(&mut queue, 15_000);
     pass(&mut queue, LEASE_MS.into());
@@ -70,6 +70,6 @@ fn delayed_records_are_small_and_survive_a_failover() {
         pass(&mut queue, 1);
         let grant = receive(&mut queue, 9);
         assert_eq!(offsets(&grant), [at]);
-        queue.settle(grant[0].receipt, Verdict::Ack, None);
+        queue.settle(grant[0].receipt, AckType::Ack, None);
     }
 }

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::{subject, with_acls};
-use crate::security::{Acl, Operation, Resource, Verdict};
+use crate::security::{AccessReason, Acl, Operation, Resource};
 
 const OPERATIONS: [Operation; 8] = {
     use Operation::*;
@@ -51,7 +51,7 @@ fn decisions_are_kafkas() {
                 match (subject.operations(&accounts, Resource::topic(topic)).has(operation), digit == '1') {
                     (ours, kafkas) if ours == kafkas => same += 1,
                     (true, _) if is_implied => implied += 1,
-                    (false, _) if why.verdict == Verdict::Denied && only(&[Operation::Describe]) => denied += 1,
+                    (false, _) if why.reason == AccessReason::Denied && only(&[Operation::Describe]) => denied += 1,
                     (ours, _) => panic!("{operation:?} on {topic}: we say {ours} for {line}"),
                 }
             }

@@ -137,8 +137,8 @@ proptest! {
         for (name, operation) in cases {
             let expected = model(&acls, operation, name);
             prop_assert_eq!(subject.operations(&accounts, Resource::topic(name)).has(operation), expected, "{} {:?}", name, operation);
-            let verdict = subject.explain(&accounts, operation, Resource::topic(name)).verdict;
-            prop_assert_eq!(verdict == Verdict::Allowed, expected);
+            let reason = subject.explain(&accounts, operation, Resource::topic(name)).reason;
+            prop_assert_eq!(reason == AccessReason::Allowed, expected);
         }
         for prefix in ["", "a", "ab", "bba"] {
             let expected =
@@ -224,7 +224,7 @@ fn every_export_can_be_imported() {
 
 /// Minting a token and using a ticket wake no subscription. A revocation does.
 #[test]
-fn only_changes_of_rights_begin_a_revision() {
+fn only_changes_of_permissions_begin_a_revision() {
     let ticket = Token {
         kind: TokenKind::Ticket { path: "/".to_owned(), redeem_by: Timestamp::from_millis(9) },
         ..token(2, "a", Some(1), 0)
@@ -309,7 +309,7 @@ fn meters_keep_their_rates() {
     let ms = Duration::from_millis;
     let meter = |owner: &str, rate| all.of(owner.to_owned(), rate, Duration::ZERO);
     let requests = |max| Rate { requests_per_second: NonZeroU64::new(max), ..Rate::default() };
-    let chain = quota::Chain::from([meter("user", requests(100)), meter("token", requests(10))]);
+    let chain = quota::MeterChain::from([meter("user", requests(100)), meter("token", requests(10))]);
     assert_eq!((0..=10_000).filter(|now| admit(&chain, ms(*now), Ordinary, false).is_ok()).count(), 110);
     assert_eq!(
         admit(&chain, ms(10_000), Ordinary, false).unwrap_err(),
@@ -317,7 +317,7 @@ fn meters_keep_their_rates() {
     );
     assert_eq!((0..200).filter(|_| admit(&chain[..1].into(), ms(10_000), Ordinary, false).is_ok()).count(), 99);
 
-    let bytes = quota::Chain::from([meter(
+    let bytes = quota::MeterChain::from([meter(
         "user",
         Rate { bytes_in_per_second: NonZeroU64::new(1_000), in_flight: NonZeroU64::new(1), ..Rate::default() },
     )]);
@@ -340,7 +340,7 @@ fn meters_keep_their_rates() {
 fn endings_overdraw_a_quota() {
     let one = NonZeroU64::new(1);
     for rate in [Rate { requests_per_second: one, ..Rate::default() }, Rate { in_flight: one, ..Rate::default() }] {
-        let chain = quota::Chain::from([Meters::default().of("user".to_owned(), rate, Duration::ZERO)]);
+        let chain = quota::MeterChain::from([Meters::default().of("user".to_owned(), rate, Duration::ZERO)]);
         let first = admit(&chain, Duration::ZERO, Ordinary, true).unwrap();
         let endings = Vec::from_iter((0..200).filter_map(|_| admit(&chain, Duration::ZERO, Ending, true).ok()));
         assert_eq!(endings.len(), 100);

@@ -2,13 +2,13 @@
 //! has occurred.
 
 use tidegate_model::metadata::image::PartitionState;
-use tidegate_types::{Encoding, LeaderEpoch, ProducerStamp, RecordSetBuilder};
+use tidegate_types::{Encoding, LeaderEpoch, ProducerSequence, RecordSetBuilder};
 
 use super::super::quorum::{Member, SharedMetadata};
 use super::super::*;
 use super::world::{A, Network, Way, id};
-use crate::append::{Payload, PendingAppend};
 use crate::partition::{Partition, PartitionOffsets, RoleChange};
+use crate::stored::append::{Payload, PendingAppend};
 use crate::{ProduceOptions, RequestIdentity};
 
 pub(super) const FIRST: PartitionIndex = PartitionIndex::new(0);
@@ -268,7 +268,7 @@ pub(super) fn send_to(
     broker: &Broker,
     partition: &Partition,
     value: &str,
-    producer: Option<ProducerStamp>,
+    producer: Option<ProducerSequence>,
     acks: Acks,
 ) -> Result<PendingAppend, Error> {
     let slot = partition.reserve(100, broker.request_memory())?;

@@ -1,7 +1,7 @@
 //! The host of state machines, with a counter as its machine.
 
 use tidegate_machines::coordinator::wire::{Reader, WireError};
-use tidegate_machines::coordinator::{Answer, InternalTopic, StateMachine, Step};
+use tidegate_machines::coordinator::{Answer, CallBatch, InternalTopic, StateMachine};
 use tidegate_model::log_state::PartitionRef;
 use tidegate_types::{BatchHeader, Record};
 
@@ -43,12 +43,12 @@ impl StateMachine for Counter {
         Ok(())
     }
 
-    fn answer(&mut self, Add(call): Add, step: &mut Step<i64>) -> Result<Answer<Sum>, Error> {
+    fn answer(&mut self, Add(call): Add, batch: &mut CallBatch<i64>) -> Result<Answer<Sum>, Error> {
         let Some(added) = call else {
             return Ok(Answer::After { change: self.alive.subscribe(), at_most: 10 * LONG, reply: Sum(self.sum) });
         };
         self.sum += added;
-        step.records.push(added);
+        batch.records.push(added);
         Ok(Answer::Now(Sum(self.sum)))
     }
 

@@ -175,9 +175,9 @@ async fn a_follower_that_stands_still_leaves() {
         }
         let written = cluster.write(A, "m2").await;
         let in_sync = cluster.state().in_sync;
-        let standing = cluster.gateway(C).standing();
+        let readiness = cluster.gateway(C).readiness();
         cluster.disks[C].set_plan(FaultPlan::default());
-        assert_eq!((written, in_sync, standing.lagging_replicas), (Ok(1), vec![id(A), id(B)], 1));
+        assert_eq!((written, in_sync, readiness.lagging_replicas), (Ok(1), vec![id(A), id(B)], 1));
         assert_eq!(cluster.converged().await, ["m1", "m2"]);
         cluster.stop().await;
     }
@@ -295,7 +295,7 @@ async fn a_replica_that_returns_during_a_compaction_keeps_the_tombstone() {
     let last = tidegate_storage::Removal { epoch: cluster.state().leader_epoch, offset: Offset::ZERO };
     let leader = cluster.brokers[A].clone();
     let topic = Arc::clone(&cluster.topic);
-    let may_remove = || leader.clone().announce_floor(Arc::clone(&topic), FIRST, Offset::MAX, last);
+    let may_remove = || leader.clone().announce_horizon(Arc::clone(&topic), FIRST, Offset::MAX, last);
 
     cluster.crash(B).await;
     cluster.until_in_sync(A, &[A]).await;
@@ -307,6 +307,6 @@ async fn a_replica_that_returns_during_a_compaction_keeps_the_tombstone() {
 
     // The run also removes a later record without a key.
     let keyless = tidegate_storage::Removal { offset: Offset::new(5).unwrap(), ..last };
-    assert!(!leader.announce_floor(topic, FIRST, Offset::ZERO.next(), keyless).await);
+    assert!(!leader.announce_horizon(topic, FIRST, Offset::ZERO.next(), keyless).await);
     cluster.stop().await;
 }

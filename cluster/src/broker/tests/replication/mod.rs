@@ -13,7 +13,7 @@ mod world;
 use std::sync::atomic::AtomicBool;
 
 use tidegate_types::producer_id::NAMED_IDS;
-use tidegate_types::{LeaderEpoch, ProducerStamp};
+use tidegate_types::{LeaderEpoch, ProducerSequence};
 
 use self::cluster::{Cluster, send_to};
 use self::world::{A, B, id};
@@ -48,7 +48,8 @@ impl Cluster {
 
     /// Appends record `n` of a writer, if the broker believes that it leads the partition.
     async fn append(&self, node: usize, writer: usize, n: usize) -> Result<(), Error> {
-        let producer = ProducerStamp { id: NAMED_IDS | writer as i64, epoch: 0, sequence: i32::try_from(n).unwrap() };
+        let producer =
+            ProducerSequence { id: NAMED_IDS | writer as i64, epoch: 0, sequence: i32::try_from(n).unwrap() };
         let partition = self.brokers[node].partitions().get(self.topic.id, partition_of(writer))?;
         send_to(&self.brokers[node], &partition, &format!("{writer} {n}"), Some(producer), Acks::All)?
             .wait(LONG)

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 use tidegate_model::metadata::command::{InSyncChange, PartitionId};
-use tidegate_model::metadata::evidence::LogTip;
+use tidegate_model::metadata::election::LogEnd;
 use tidegate_model::metadata::image::VersionedImage;
 use tidegate_types::topic_config::Durability;
 use tidegate_types::{NodeId, Offset};
@@ -25,7 +25,7 @@ const CHANGES_MAX: usize = 2_000;
 
 /// What a review depends on. Neither is used for a partition without followers.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Review<'a> {
+pub(crate) struct InSyncContext<'a> {
     pub(crate) now: fn() -> Instant,
     pub(crate) metadata: &'a watch::Receiver<VersionedImage>,
 }
@@ -70,7 +70,7 @@ struct FollowerState {
     /// As [`Assignment::added_by`]. A report that does not name it may be of an earlier replica on the same node, whose
     /// log has been deleted.
     added_by: Option<u64>,
-    reported: Option<Reported>,
+    reported: Option<LastReport>,
     /// Whether it has made no progress since it was proposed to leave. Its last report may still reach a high watermark
     /// that cannot move.
     is_stuck: bool,
@@ -78,12 +78,12 @@ struct FollowerState {
     is_full: bool,
     /// It has deleted the records before this offset.
     log_start: u64,
-    behind: Option<Behind>,
+    behind: Option<CatchUpTarget>,
 }
 
 /// A start and an end of the leader's log that a follower has not both reached.
 #[derive(Debug, Clone, Copy)]
-struct Behind {
+struct CatchUpTarget {
     log_start: u64,
     log_end: Offset,
     since: Instant,
@@ -91,7 +91,7 @@ struct Behind {
 
 /// A follower's latest report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Reported {
+struct LastReport {
     ends: LogEnds,
     /// The metadata entry that had put its node online at that time.
     online_since: u64,
@@ -153,7 +153,7 @@ impl InSync {
         FollowerReport { ends, log_start, is_full, added_by }: FollowerReport,
     ) {
         if let Some(follower) = self.followers.get_mut(&node) {
-            let reported = Some(Reported { ends, online_since, added_by });
+            let reported = Some(LastReport { ends, online_since, added_by });
             follower.is_stuck &= follower.reported == reported && log_start <= follower.log_start;
             follower.reported = reported;
             follower.log_start = log_start;
@@ -213,7 +213,7 @@ impl InSync {
     /// Also returns when to ask again, unless something happens before.
     pub(crate) fn review(
         &mut self,
-        review: Review<'_>,
+        review: InSyncContext<'_>,
         durability: Durability,
         own: OwnOffsets,
     ) -> (Option<Proposal>, Option<Instant>) {
@@ -232,11 +232,11 @@ impl InSync {
             confirmed: None,
         };
         let mut next = None::<Instant>;
-        let mut have_floor = true;
+        let mut have_epoch_start = true;
         for (node, follower) in &mut self.followers {
             let end = follower.end(durability);
-            let lacks = |behind: &Behind| follower.log_start < behind.log_start || end < behind.log_end;
-            let present = Behind { log_start: self.log_start, log_end: own.log_end, since: now };
+            let lacks = |behind: &CatchUpTarget| follower.log_start < behind.log_start || end < behind.log_end;
+            let present = CatchUpTarget { log_start: self.log_start, log_end: own.log_end, since: now };
             let behind = follower.behind.filter(lacks).or(Some(present).filter(lacks));
             follower.behind = behind.filter(|_| follower.is_in_sync);
 
@@ -254,7 +254,7 @@ impl InSync {
                 staying -= 1;
             } else if follower.is_in_sync {
                 next = next.into_iter().chain(deadline).min();
-                have_floor &= follower.reported.is_some() && end >= own.role_start;
+                have_epoch_start &= follower.reported.is_some() && end >= own.role_start;
             } else if let Some(since) = online.filter(|_| !follower.is_stuck && !follower.is_full && end >= complete) {
                 follower.is_joining = true;
                 proposal.joining.push(OnlineNode { node: *node, online_since: since });
@@ -267,7 +267,7 @@ impl InSync {
         let has_records = own.has_appends || own.high_watermark < own.log_end;
         let is_whole = in_sync > self.followers.len();
         let is_due = (self.is_unconfirmed || is_change) && (has_records || is_whole);
-        let confirms = have_floor && in_sync >= self.in_sync_min && is_due;
+        let confirms = have_epoch_start && in_sync >= self.in_sync_min && is_due;
         proposal.confirmed = confirms.then_some(own.role_start);
 
         self.has_proposed = is_change || confirms;
@@ -283,11 +283,11 @@ pub(crate) struct Proposals {
 }
 
 impl Proposals {
-    /// `floor` is the tip of the log at [`Proposal::confirmed`].
-    pub(crate) fn add(&self, partition: PartitionId, proposal: Proposal, floor: Option<LogTip>) {
+    /// `epoch_start` is the tip of the log at [`Proposal::confirmed`].
+    pub(crate) fn add(&self, partition: PartitionId, proposal: Proposal, epoch_start: Option<LogEnd>) {
         let Proposal { partition_epoch, leaving, joining, .. } = proposal;
         let joining = joining.into_iter().map(|online| (online.node, online.online_since)).collect();
-        let change = InSyncChange { partition, partition_epoch, leaving, joining, floor };
+        let change = InSyncChange { partition, partition_epoch, leaving, joining, epoch_start };
         self.waiting.lock().insert(partition, change);
         self.added.notify_one();
     }

@@ -63,7 +63,7 @@ fn review(
         role_start: Offset::ZERO,
         log_end: ends(log_end).synced_end,
     };
-    let (proposal, _) = followers.review(Review { now, metadata }, Durability::Fsync, own);
+    let (proposal, _) = followers.review(InSyncContext { now, metadata }, Durability::Fsync, own);
     proposal.map(|proposal| (proposal.leaving, proposal.joining))
 }
 

@@ -242,7 +242,7 @@ fn a_failed_sync_of_a_segment_loses_no_acknowledged_record() {
         assert!(node.logs[0].sync().is_err());
         dropped += usize::from(node.disk.length(&path("t-0/00000000000000000000.log")).unwrap() == 0);
         assert_eq!(records_after(&node.disk, Crash::Kill), [1; 3]);
-        node.logs[0].mend(Moment::default()).unwrap();
+        node.logs[0].repair(Moment::default()).unwrap();
         assert_eq!((records_of(&node.logs[0]), node.append_all()), (1, 3));
         assert_eq!(records_after(&node.disk, Crash::LoseAll), [2; 3]);
     }

@@ -58,7 +58,7 @@ fn a_repair_saves_the_first_records() {
         let failures = vec![Failure { on: Some(Operation::Sync), skip: 0, times: 1, kind: std::io::ErrorKind::Other }];
         disk.set_plan(FaultPlan { failures, seed, ..FaultPlan::default() });
         log.sync().unwrap_err();
-        log.mend(Moment::default()).unwrap();
+        log.repair(Moment::default()).unwrap();
 
         let has_records = log.log_end() > Offset::ZERO;
         assert_eq!(notices_an_emptied_segment(&disk), has_records, "{seed}");

@@ -84,7 +84,7 @@ impl World {
             assert_eq!(index_notes(&replica.disk), 0);
         } else {
             disk.set_plan(FaultPlan::default());
-            replica.log.mend(Moment::default()).unwrap();
+            replica.log.repair(Moment::default()).unwrap();
         }
 
         self.change_roles_and_ends();

@@ -141,7 +141,7 @@ fn open_transactions_are_never_forgotten() {
     replica.log.keep_producer_bytes(0);
 
     let plan = replica.log.producers().plan();
-    let checks = [1, 2, 3, 4].map(|id| plan.check(ProducerEpoch { id, epoch: 0 }.stamp(1), 1));
+    let checks = [1, 2, 3, 4].map(|id| plan.check(ProducerEpoch { id, epoch: 0 }.with_sequence(1), 1));
     assert_eq!(checks, [DuplicateCheck::New, DuplicateCheck::New, DuplicateCheck::Unknown, DuplicateCheck::Unknown]);
 }
 
@@ -152,8 +152,8 @@ fn a_marker_fences_its_epoch() {
     let new = ProducerEpoch { id: 1, epoch: 1 };
     let before = Replica::with("p");
     let mut planned = before.log.producers().plan();
-    planned.write_transactional(old.stamp(0), 1, at(1), time_of(1));
-    planned.write_transactional(old.stamp(1), 1, at(2), time_of(2));
+    planned.write_transactional(old.with_sequence(0), 1, at(1), time_of(1));
+    planned.write_transactional(old.with_sequence(1), 1, at(2), time_of(2));
 
     let mut after = Replica::open(Replica::with("p 1 1").stop(), &config()).unwrap();
     assert_eq!([planned.open(1).unwrap()], after.log.reader().open_transactions()[..]);
@@ -165,8 +165,8 @@ fn a_marker_fences_its_epoch() {
     after.disk.remove_file(&path(3, "idempotency")).unwrap();
     let started = Replica::open(after.disk.after_crash(Crash::KeepAll), &config()).unwrap();
     for state in [planned, after.log.producers().plan(), started.log.producers().plan()] {
-        assert_eq!(state.check(old.stamp(0), 1), DuplicateCheck::Fenced { current: 1 });
-        assert_eq!(state.check(new.stamp(0), 1), DuplicateCheck::New);
+        assert_eq!(state.check(old.with_sequence(0), 1), DuplicateCheck::Fenced { current: 1 });
+        assert_eq!(state.check(new.with_sequence(0), 1), DuplicateCheck::New);
         assert_eq!((state.open(1), state.has_other_open(None), state.records_end()), (None, false, at(3)));
     }
 }

@@ -39,7 +39,7 @@ pub(super) fn batch_of(entry: Entry, base: u64, records: u64) -> SequencedBatch 
 
     let batch = match entry {
         Entry::Plain => builder.finish(),
-        Entry::Part(id) => builder.finish_transactional(ProducerEpoch { id, epoch: 0 }.stamp(0)),
+        Entry::Part(id) => builder.finish_transactional(ProducerEpoch { id, epoch: 0 }.with_sequence(0)),
         Entry::Marker(id, outcome) => {
             RecordBatch::marker(ProducerEpoch { id, epoch: 1 }, outcome, LeaderEpoch::new(5), time_of(base))
         }

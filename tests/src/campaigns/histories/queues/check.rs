@@ -113,7 +113,7 @@ pub(super) struct History {
 /// A delivery with the verdicts on its receipt.
 struct Lease<'h> {
     delivery: &'h Delivery,
-    verdicts: Vec<&'h Settlement>,
+    acks: Vec<&'h Settlement>,
 }
 
 impl Lease<'_> {
@@ -123,7 +123,7 @@ impl Lease<'_> {
 
     /// Whether the other lease has begun while this one has certainly lived.
     fn contains_begin_of(&self, other: &Self) -> bool {
-        let endings = self.verdicts.iter().filter(|it| it.kind != "extend").map(|it| it.during.start.instant);
+        let endings = self.acks.iter().filter(|it| it.kind != "extend").map(|it| it.during.start.instant);
         let end = endings.fold(self.delivery.during.start.instant + LEASE, Instant::min);
         self.is_before(other) && other.delivery.during.end.instant < end
     }
@@ -152,9 +152,9 @@ impl History {
     }
 
     pub(super) fn anomalies(&self, queue: &str, stored: &[Stored], ending: &Ending) -> Vec<String> {
-        let mut verdicts = BTreeMap::<_, Vec<_>>::new();
+        let mut acks = BTreeMap::<_, Vec<_>>::new();
         for settlement in self.settlements.iter().filter(|it| it.queue == queue) {
-            verdicts.entry(&settlement.receipt).or_default().push(settlement);
+            acks.entry(&settlement.receipt).or_default().push(settlement);
         }
         let own = stored.iter().filter(|it| queue != QUEUES[1] || it.value.even);
         let mut records = BTreeMap::from_iter(own.map(|record| (record.value.n, (record, Vec::new()))));
@@ -163,7 +163,7 @@ impl History {
         for delivery in self.deliveries.iter().filter(|it| it.queue == queue) {
             match records.get_mut(&delivery.record.value.n).filter(|(record, _)| **record == delivery.record) {
                 Some((_, leases)) => {
-                    leases.push(Lease { delivery, verdicts: verdicts.remove(&delivery.receipt).unwrap_or_default() });
+                    leases.push(Lease { delivery, acks: acks.remove(&delivery.receipt).unwrap_or_default() });
                 }
                 None => found.push(format!("no such committed record for this queue: {delivery:?}")),
             }
@@ -196,13 +196,12 @@ impl History {
 
 /// A record ends once: acknowledged, or as one dead letter. Its result is committed with its acknowledgement.
 fn of_ending(leases: &[Lease<'_>], dead_letters: usize, results: usize) -> Option<&'static str> {
-    let verdicts = || leases.iter().flat_map(|lease| &lease.verdicts);
-    let accepted = verdicts().filter(|it| it.is_acknowledgement() && it.is_ok()).count();
-    let is_committed = verdicts().any(|it| it.kind == "commit" && it.is_ok());
+    let acks = || leases.iter().flat_map(|lease| &lease.acks);
+    let accepted = acks().filter(|it| it.is_acknowledgement() && it.is_ok()).count();
+    let is_committed = acks().any(|it| it.kind == "commit" && it.is_ok());
     // An earlier attempt of the same request may have finished it.
-    let may_be_acknowledged =
-        accepted + results > 0 || verdicts().any(|it| it.kind == "ack" && it.outcome == "finished");
-    let has_plain_ack = verdicts().any(|it| it.kind == "ack" && it.is_ok());
+    let may_be_acknowledged = accepted + results > 0 || acks().any(|it| it.kind == "ack" && it.outcome == "finished");
+    let has_plain_ack = acks().any(|it| it.kind == "ack" && it.is_ok());
     match () {
         () if dead_letters > 1 => Some("it has several dead letters"),
         () if accepted > 1 || results > 1 || (results == 1 && has_plain_ack) => Some("it is acknowledged twice"),
@@ -222,7 +221,7 @@ fn of_leases(leases: &[Lease<'_>]) -> BTreeSet<&'static str> {
         check(value.expires.is_some_and(|end| during.start.wall_ms > end), "it is delivered after its expiry");
         check(*number > DELIVERIES_MAX, "it has failed too often");
 
-        let accepted = Vec::from_iter(lease.verdicts.iter().filter(|it| it.is_ok()));
+        let accepted = Vec::from_iter(lease.acks.iter().filter(|it| it.is_ok()));
         let endings = accepted.iter().filter(|it| !it.is_acknowledgement() && it.kind != "extend");
         check(endings.count() > 1, "a receipt has ended its lease twice");
 

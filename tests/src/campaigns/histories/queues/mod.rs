@@ -35,7 +35,7 @@ const WORKERS: usize = 4;
 const BALLAST_RECORDS: u64 = 500;
 /// The longest delay of late requests.
 const LATE: Duration = Duration::from_millis(1_500);
-const OPEN_STATES: [&str; 6] = ["unread", "ready", "waiting", "timed", "leased", "dying"];
+const OPEN_STATES: [&str; 6] = ["unread", "ready", "blocked", "delayed", "leased", "dead_lettering"];
 
 struct Campaign {
     scene: Scene<Clients>,
@@ -74,12 +74,12 @@ pub fn run(plan: &Plan) -> anyhow::Result<String> {
     let skipped = plan.skipped(&campaign.scene);
     let context = format!("events: {events:?}\nskipped, because this machine cannot do them: {skipped:?}");
     if judged.is_ok() && !plan.keeps_files {
-        return judged.map(|figures| format!("{figures}\n{context}"));
+        return judged.map(|counters| format!("{counters}\n{context}"));
     }
     let folder = campaign.scene.keep()?;
     std::fs::write(folder.join("history.txt"), campaign.scene.clients.history.lock().to_string())?;
     let context = format!("{context}\nSEED={}. The history and the logs are in {}", plan.seed, folder.display());
-    judged.map(|figures| format!("{figures}\n{context}")).map_err(|error| anyhow!("{error:#}\n{context}"))
+    judged.map(|counters| format!("{counters}\n{context}")).map_err(|error| anyhow!("{error:#}\n{context}"))
 }
 
 /// The name of a queue with the same coordinator.
@@ -179,7 +179,7 @@ impl Campaign {
         join(nodes, &mut self.workers)
     }
 
-    fn figures(&self) -> anyhow::Result<Vec<Value>> {
+    fn counters(&self) -> anyhow::Result<Vec<Value>> {
         let of_queue = |queue| -> anyhow::Result<Value> {
             let get = |rest| self.scene.must(1, "GET", &format!("/v1/queues/{queue}{rest}"), &Value::Null);
             Ok(json!({"totals": get("")?["status"]["totals"], "positions": get("/positions")?}))
@@ -188,11 +188,11 @@ impl Campaign {
     }
 
     fn judge(&mut self) -> anyhow::Result<String> {
-        let figures = self.figures()?;
+        let counters = self.counters()?;
         self.scene.nodes.kill_all()?;
         self.scene.nodes.start_all()?;
-        let replayed = self.figures()?;
-        ensure!(replayed == figures, "the replayed queues differ: {figures:?} {replayed:?}");
+        let replayed = self.counters()?;
+        ensure!(replayed == counters, "the replayed queues differ: {counters:?} {replayed:?}");
 
         let nodes = &self.scene.nodes;
         let open = |queue: &Value| OPEN_STATES.iter().filter_map(|state| queue["status"][state].as_u64()).sum::<u64>();
@@ -214,18 +214,18 @@ impl Campaign {
         let history = self.scene.clients.history.lock();
         let mut lines = Vec::new();
         let mut anomalies = history.wrong_answers.clone();
-        for (queue, figures) in QUEUES.into_iter().zip(&figures) {
+        for (queue, counters) in QUEUES.into_iter().zip(&counters) {
             let ending = Ending {
                 dead_letters: numbers(&mut values(&format!("{queue}.dlq"), 0)?.iter()),
                 results: numbers(&mut results.iter().filter(|(_, result)| result["queue"] == queue)),
-                totals: serde_json::from_value(figures["totals"].clone())?,
+                totals: serde_json::from_value(counters["totals"].clone())?,
             };
             anomalies.extend(history.anomalies(queue, &stored, &ending));
             lines.push(format!(
                 "{}; {} in transactions; {}",
                 history.summary(queue),
                 ending.results.len(),
-                figures["totals"]
+                counters["totals"]
             ));
         }
         lines.push(format!("trimmed state: {}", self.trimmed_records()?));

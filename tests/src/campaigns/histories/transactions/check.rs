@@ -369,7 +369,7 @@ mod tests {
 
     /// Transaction 0 commits from second 10 to 11. Transaction 1 copies its input from second 20 to 21. Transaction 2
     /// is aborted, and the outcome of 3 is unknown.
-    fn sound() -> History {
+    fn valid_history() -> History {
         let write = |log, offset| Write { offset: Some(offset), ..Write::to(log) };
         let committed = |second, writes| Transaction {
             writes,
@@ -398,7 +398,7 @@ mod tests {
 
     /// The kinds of the anomalies after a change of the sound history.
     fn kinds<T>(change: impl FnOnce(&mut History) -> T) -> String {
-        let mut history = sound();
+        let mut history = valid_history();
         change(&mut history);
         let found = BTreeSet::from_iter(anomalies(&history).into_iter().map(|anomaly| anomaly.kind));
         assert!(found.iter().all(|kind| KINDS.iter().any(|(listed, _)| listed == kind)));

@@ -325,7 +325,7 @@ impl Campaign {
         let problems = self.scene.clients.problems.lock().clone();
         let history = self.scene.clients.history.lock();
         let found = (!history.logs.is_empty()).then(|| check::anomalies(&history));
-        let verdict = found.as_ref().map(|found| report::anomalies(&history, found, 3));
+        let conclusion = found.as_ref().map(|found| report::anomalies(&history, found, 3));
         let found = found.unwrap_or_default();
 
         let mut lines = vec![report::work(&history), format!("events: {:?}", self.happened)];
@@ -335,7 +335,7 @@ impl Campaign {
         );
         lines.extend(self.proxies.iter().map(|proxy| format!("proxy: {}", proxy.counts())));
         lines.push(format!("problems: {problems:?}\n"));
-        lines.push(verdict.unwrap_or_else(|| "The history was NOT CHECKED.".to_owned()));
+        lines.push(conclusion.unwrap_or_else(|| "The history was NOT CHECKED.".to_owned()));
         if ran.is_err() || !found.is_empty() || plan.keeps_files {
             let folder = self.keep(&history, &found)?;
             lines.push(format!("SEED={}. The history, the logs and the data are in {}", plan.seed, folder.display()));

@@ -21,10 +21,10 @@ fn cluster_id(n: u128) -> ClusterId {
     ClusterId::new(Uuid::from_u128(n))
 }
 
-fn founding(n: u128) -> RaftConfig {
+fn new_cluster(n: u128) -> RaftConfig {
     RaftConfig {
         peer_address: None,
-        first_start: Bootstrap::Found { cluster_id: cluster_id(n), secret: ClusterSecret::new([9; 32]) },
+        first_start: Bootstrap::NewCluster { cluster_id: cluster_id(n), secret: ClusterSecret::new([9; 32]) },
         timings: RaftTimeouts::default(),
         compaction: RaftSnapshotPolicy::default(),
     }
@@ -84,7 +84,7 @@ async fn done(quorum: &RaftQuorum, command: Command) -> u64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_answer_is_in_the_image() {
     let directory = tempfile::tempdir().unwrap();
-    let quorum = start_alone(&directory, founding(1)).await;
+    let quorum = start_alone(&directory, new_cluster(1)).await;
     assert_eq!(image(&quorum).cluster_id, Some(cluster_id(1)));
     let version = done(&quorum, register(1)).await;
     assert_eq!(image(&quorum).nodes[&NodeId::new(1)].broker_epoch, version);
@@ -108,13 +108,13 @@ async fn an_answer_is_in_the_image() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restart_keeps_everything() {
     let directory = tempfile::tempdir().unwrap();
-    let quorum = start_alone(&directory, founding(1)).await;
+    let quorum = start_alone(&directory, new_cluster(1)).await;
     done(&quorum, register(1)).await;
     done(&quorum, create(5, "flights")).await;
     let before = quorum.watch().borrow().clone();
     quorum.shutdown().await;
     for round in 2..5 {
-        let quorum = start_alone(&directory, founding(round)).await;
+        let quorum = start_alone(&directory, new_cluster(round)).await;
         let after = quorum.watch().borrow().clone();
         assert_eq!(after.image, before.image);
         assert!(after.version >= before.version);
@@ -126,8 +126,8 @@ async fn a_restart_keeps_everything() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_membership_learns_a_new_address() {
     let directory = tempfile::tempdir().unwrap();
-    start_alone(&directory, founding(1)).await.shutdown().await;
-    let config = RaftConfig { peer_address: Some("h:1".to_owned()), ..founding(1) };
+    start_alone(&directory, new_cluster(1)).await.shutdown().await;
+    let config = RaftConfig { peer_address: Some("h:1".to_owned()), ..new_cluster(1) };
     let quorum = start_alone(&directory, config.clone()).await;
     assert_eq!(
         quorum.membership_state().await.unwrap().2,
@@ -137,7 +137,7 @@ async fn the_membership_learns_a_new_address() {
     let quorum = start_alone(&directory, config).await;
     let last = quorum.metrics().last_log_index;
     quorum.shutdown().await;
-    let quorum = start_alone(&directory, RaftConfig { peer_address: Some("h:1".to_owned()), ..founding(1) }).await;
+    let quorum = start_alone(&directory, RaftConfig { peer_address: Some("h:1".to_owned()), ..new_cluster(1) }).await;
     // Each start begins a term, with a blank entry.
     assert_eq!(
         quorum.metrics().last_log_index,
@@ -151,7 +151,7 @@ async fn the_membership_learns_a_new_address() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_compacted_log_gives_the_same_state() {
     let directory = tempfile::tempdir().unwrap();
-    let config = RaftConfig { compaction: RaftSnapshotPolicy { snapshot_after: 500, keep: 100 }, ..founding(1) };
+    let config = RaftConfig { compaction: RaftSnapshotPolicy { snapshot_after: 500, keep: 100 }, ..new_cluster(1) };
     let quorum = start_alone(&directory, config.clone()).await;
     done(&quorum, register(1)).await;
     for n in 0..1_000 {
@@ -199,7 +199,7 @@ async fn what_the_log_has_is_applied_at_the_start() {
         .map(|(index, payload)| Entry { log_id: LogId::new(CommittedLeaderId::new(1, 1), index), payload });
     log.save_vote(&Vote::new_committed(1, 1)).await.unwrap();
     log.blocking_append(entries.collect::<Vec<_>>()).await.unwrap();
-    let quorum = RaftQuorum::start(founding(1), kv, Arc::new(NoPeers)).await.unwrap();
+    let quorum = RaftQuorum::start(new_cluster(1), kv, Arc::new(NoPeers)).await.unwrap();
     assert!(image(&quorum).topic("flights").is_some());
     assert_eq!(
         image(&quorum).cluster_id,
@@ -213,10 +213,10 @@ async fn what_the_log_has_is_applied_at_the_start() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sole_voter_elects_itself() {
     let directory = tempfile::tempdir().unwrap();
-    start_alone(&directory, founding(1)).await.shutdown().await;
+    start_alone(&directory, new_cluster(1)).await.shutdown().await;
     let kv = open(&directory, 1);
     LogStore::new(Arc::clone(&kv)).save_vote(&Vote::new(7, 1)).await.unwrap();
-    let quorum = RaftQuorum::start(founding(1), kv, Arc::new(NoPeers)).await.unwrap();
+    let quorum = RaftQuorum::start(new_cluster(1), kv, Arc::new(NoPeers)).await.unwrap();
     assert!(quorum.metrics().term > 7);
     done(&quorum, register(1)).await;
     quorum.shutdown().await;
@@ -226,17 +226,17 @@ async fn a_sole_voter_elects_itself() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_store_is_refused() {
     let directory = tempfile::tempdir().unwrap();
-    start_alone(&directory, founding(1)).await.shutdown().await;
+    start_alone(&directory, new_cluster(1)).await.shutdown().await;
     for damage in [b"\x02{}".as_slice(), b"", b"\x01nonsense"] {
         let kv = open(&directory, 1);
         let good = kv.vote().unwrap().unwrap();
         kv.save_vote(damage).unwrap();
-        let error = RaftQuorum::start(founding(1), Arc::clone(&kv), Arc::new(NoPeers)).await.unwrap_err();
+        let error = RaftQuorum::start(new_cluster(1), Arc::clone(&kv), Arc::new(NoPeers)).await.unwrap_err();
         assert!(matches!(&error, QuorumError::Start(reason) if reason.contains("the vote")), "{error}");
         // A failed start has closed the store, although `kv` still exists.
         let kv = open(&directory, 1);
         kv.save_vote(&good).unwrap();
         kv.close();
     }
-    start_alone(&directory, founding(1)).await.shutdown().await;
+    start_alone(&directory, new_cluster(1)).await.shutdown().await;
 }

@@ -64,7 +64,7 @@ impl Quorum {
     /// Node 1 leads, and all nodes vote.
     async fn of(voters: u64, config: RaftConfig) -> Self {
         let mut quorum = Self { network: Arc::default(), directories: BTreeMap::new(), config };
-        quorum.start(1, founding(1).first_start).await;
+        quorum.start(1, new_cluster(1).first_start).await;
         done(&quorum.node(1), register(1)).await;
         for id in 2..=voters {
             quorum.add(1, id).await;
@@ -142,7 +142,7 @@ impl Quorum {
 }
 
 async fn three() -> Quorum {
-    Quorum::of(3, founding(1)).await
+    Quorum::of(3, new_cluster(1)).await
 }
 
 /// A follower passes a command to the leader, and shows its result when it returns. Without a leader it waits for the
@@ -215,7 +215,7 @@ async fn a_leader_that_stepped_down_returns() {
 /// without a majority (#1802). A new controller has all committed commands applied before it acts.
 #[tokio::test(flavor = "multi_thread")]
 async fn trap_five_voters_commit_with_three_and_not_with_two() {
-    let quorum = Quorum::of(5, founding(1)).await;
+    let quorum = Quorum::of(5, new_cluster(1)).await;
     quorum.split(&[4, 5], &[1, 2, 3]);
     done(&quorum.node(1), create(1, "committed")).await;
     quorum.heal();
@@ -244,7 +244,7 @@ async fn trap_snapshots_are_streamed_and_atomic() {
     // election.
     let timings = RaftTimeouts::with_election(Duration::from_secs(5));
     let compaction = RaftSnapshotPolicy { snapshot_after: 4, keep: 0 };
-    let mut quorum = Quorum::of(3, RaftConfig { timings, compaction, ..founding(1) }).await;
+    let mut quorum = Quorum::of(3, RaftConfig { timings, compaction, ..new_cluster(1) }).await;
     for n in 0..12 {
         let mut command = create(n, &format!("t{n}"));
         if let Command::CreateTopic { assignments, .. } = &mut command {
@@ -299,7 +299,7 @@ async fn trap_a_voter_that_forgot_does_not_count() {
 /// then.
 #[tokio::test(flavor = "multi_thread")]
 async fn trap_a_replacement_does_not_take_the_place_of_an_old_voter() {
-    let mut quorum = Quorum::of(1, founding(1)).await;
+    let mut quorum = Quorum::of(1, new_cluster(1)).await;
     let old = quorum.node(1).me;
     let new = quorum.start(1, Bootstrap::WaitToBeAdded).await;
     let membership = format!(r#"{{"voters":[[1]],"nodes":{{"1":{{"store_id":"{}"}}}}}}"#, old.store_id);
@@ -321,7 +321,7 @@ async fn trap_a_replacement_does_not_take_the_place_of_an_old_voter() {
 /// Calls for another node or store, of unknown kinds, or with malformed bodies are refused.
 #[tokio::test(flavor = "multi_thread")]
 async fn bad_calls_are_refused() {
-    let quorum = Quorum::of(1, founding(1)).await;
+    let quorum = Quorum::of(1, new_cluster(1)).await;
     let node = quorum.node(1);
     let malformed = PeerError::Malformed(String::new());
     for (to, kind, body, expected) in [

@@ -65,9 +65,11 @@ fn joining(join: ClassicJoin, new_id: &str) -> KafkaCall {
 impl Simulation {
     fn ask(&mut self, call: KafkaCall) -> KafkaResult {
         let group = self.group.clone();
-        self.step(|coordinator, step| coordinator.decide_kafka(step, &group, call, None)).map_err(|error| match error {
-            Error::Member(error) => error,
-            other => panic!("{other}"),
+        self.in_batch(|coordinator, batch| coordinator.decide_kafka(batch, &group, call, None)).map_err(|error| {
+            match error {
+                Error::Member(error) => error,
+                other => panic!("{other}"),
+            }
         })
     }
 

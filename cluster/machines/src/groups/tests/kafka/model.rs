@@ -106,7 +106,7 @@ impl Model {
         };
         let _ = self.simulation.ask(match KINDS[index] {
             Kind::Consumer => leave(ConsumerHeartbeat::LEAVE),
-            Kind::StaticConsumer => leave(ConsumerHeartbeat::HOLD),
+            Kind::StaticConsumer => leave(ConsumerHeartbeat::STATIC_LEAVE),
             _ => KafkaCall::Leave(vec![named]),
         });
     }
@@ -201,8 +201,9 @@ impl Model {
         for (place, one) in joined.members.iter().enumerate() {
             let others = joined.members.iter().filter(|other| other.id != one.id);
             let used: Held = others.flat_map(|other| owned(other).into_values().flatten()).collect();
-            let share = (0..self.simulation.partitions).skip(place).step_by(joined.members.len());
-            sync.assignments.insert(one.id.clone(), assignment(&(&share.map(PartitionIndex::new).collect() - &used)));
+            let assigned = (0..self.simulation.partitions).skip(place).step_by(joined.members.len());
+            sync.assignments
+                .insert(one.id.clone(), assignment(&(&assigned.map(PartitionIndex::new).collect() - &used)));
         }
         sync
     }
@@ -275,10 +276,13 @@ impl Model {
 
         let group = self.simulation.state();
         assert_eq!(group.member_count(), self.running.len());
-        let shares: Vec<_> = self.running.values().map(|client| client.held.len()).collect();
-        let Some((least, most)) = shares.iter().min().zip(shares.iter().max()) else { return };
+        let per_member: Vec<_> = self.running.values().map(|client| client.held.len()).collect();
+        let Some((least, most)) = per_member.iter().min().zip(per_member.iter().max()) else { return };
 
-        assert!(most - least <= 1 && shares.iter().sum::<usize>() == self.simulation.partitions as usize, "{shares:?}");
+        assert!(
+            most - least <= 1 && per_member.iter().sum::<usize>() == self.simulation.partitions as usize,
+            "{per_member:?}"
+        );
         assert_eq!(group.state(), GroupState::Stable);
         let is_classic = |index: &usize| matches!(KINDS[*index], Kind::Cooperative | Kind::StaticEager);
         assert_eq!(group.barrier.is_some(), self.running.keys().all(is_classic));

@@ -127,7 +127,7 @@ fn heartbeats_do_not_hold_up_a_rebalance_for_ever() {
 fn a_stalled_coordinator_expels_nobody() {
     let mut simulation = Simulation::completing(&named("", 0));
     simulation.now += REBALANCE_TIMEOUT;
-    simulation.step(|coordinator, step| coordinator.expire(step));
+    simulation.in_batch(|coordinator, batch| coordinator.expire(batch));
     simulation.pass(30);
     assert_eq!(simulation.state().member_count(), 1);
 }
@@ -159,7 +159,7 @@ fn a_static_member_changes_its_protocol() {
     let mut simulation = Simulation::stable(&pod("", 0));
     assert_eq!(simulation.beat(&pod("b", 0), 0), Ok(2));
     assert!(matches!(simulation.beat(&pod("c", 0), 0), Err(MemberError::InstanceInUse { .. })));
-    simulation.beat(&pod("b", ConsumerHeartbeat::HOLD), 0).unwrap();
+    simulation.beat(&pod("b", ConsumerHeartbeat::STATIC_LEAVE), 0).unwrap();
     assert_eq!(simulation.beat(&pod("c", 0), 0), Ok(2));
 
     simulation.ask(joining(join_of(&pod("", 0)), "d")).unwrap();
@@ -270,13 +270,13 @@ fn groups_and_owners_are_bounded() {
     assert_eq!((0..9).filter(|number| simulation.ask(joining(large.clone(), &number.to_string())).is_ok()).count(), 7);
 
     // Metadata and partitions count, although the groups have no offsets.
-    simulation.step(|coordinator, step| coordinator.refresh(image(10_000), step));
+    simulation.in_batch(|coordinator, batch| coordinator.refresh(image(10_000), batch));
     let consumer = KafkaCall::Consumer(full_heartbeat(&named("m", 0), &Held::new()));
     for (user, call, expected) in [("a", joining(large, "m"), 30), ("b", consumer, 17)] {
         let fits = |number: &u32| {
             let group = GroupId::new(&format!("{user}{number}")).unwrap();
             simulation
-                .step(|groups, step| groups.decide_kafka(step, &group, call.clone(), Principal::user(user)))
+                .in_batch(|groups, batch| groups.decide_kafka(batch, &group, call.clone(), Principal::user(user)))
                 .is_ok()
         };
         assert_eq!((0..40).filter(fits).count(), expected);

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 use super::{id, image, member, subscription};
 use crate::coordinator::{StateMachine as _, batches};
-use crate::groups::all_groups::{GroupCoordinator, Step};
+use crate::groups::all_groups::{CallBatch, GroupCoordinator};
 use crate::groups::{GroupCall, GroupReply, MemberState, OffsetCommit, Position, Progress, TransactionalOffsets};
 
 /// One coordinator, and the topic `orders` with two partitions.
@@ -81,34 +81,35 @@ impl Host {
     }
 
     fn log_end(&self) -> Offset {
-        self.log.last().map_or(Offset::ZERO, |batch| batch.header.last_offset().next())
+        self.log.last().map_or(Offset::ZERO, |stored| stored.header.last_offset().next())
     }
 
-    fn step<T>(&mut self, act: impl FnOnce(&mut GroupCoordinator, &mut Step) -> T) -> T {
+    fn in_batch<T>(&mut self, act: impl FnOnce(&mut GroupCoordinator, &mut CallBatch) -> T) -> T {
         self.wall = self.wall.after(Duration::from_millis(1));
-        let mut step = Step::new(Instant::now(), self.wall);
-        let result = act(&mut self.coordinator, &mut step);
+        let mut batch = CallBatch::new(Instant::now(), self.wall);
+        let result = act(&mut self.coordinator, &mut batch);
 
         let first = self.log_end();
-        for batch in batches::encode::<GroupCoordinator>(&step, &Limits::default()).unwrap() {
-            let bytes = batch.sequence(self.log_end(), LeaderEpoch::ZERO).unwrap().parts().concat();
+        for encoded in batches::encode::<GroupCoordinator>(&batch, &Limits::default()).unwrap() {
+            let bytes = encoded.sequence(self.log_end(), LeaderEpoch::ZERO).unwrap().parts().concat();
             self.log.push(StoredBatch::parse(&bytes.into()).unwrap());
         }
-        self.coordinator.note_written(&step.records, first);
+        self.coordinator.note_written(&batch.records, first);
         result
     }
 
     /// Returns "ok", or the code of the error.
     fn call(&mut self, call: GroupCall) -> &'static str {
-        self.step(|groups, step| groups.decide(step, call)).map_or_else(|error| error.code().as_str(), |_| "ok")
+        self.in_batch(|groups, batch| groups.decide(batch, call)).map_or_else(|error| error.code().as_str(), |_| "ok")
     }
 
     fn end(&mut self, producer: ProducerEpoch, outcome: Outcome) -> bool {
-        self.step(|groups, step| groups.end_transaction(step, marker(producer, outcome)))
+        self.in_batch(|groups, batch| groups.end_transaction(batch, marker(producer, outcome)))
     }
 
     fn join(&mut self, index: usize) -> MemberState {
-        self.step(|groups, step| groups.join(step, (&group(), &member(index)), None, &subscription(0), &[])).unwrap()
+        self.in_batch(|groups, batch| groups.join(batch, (&group(), &member(index)), None, &subscription(0), &[]))
+            .unwrap()
     }
 
     /// A member acknowledges an offset in partition 0.
@@ -117,7 +118,7 @@ impl Host {
             Position { topic: id(), partition: PartitionIndex::new(0), next_offset: offset(next), leader_epoch: None };
         let progress = Progress { presented: state.presented, acknowledged: vec![at], logs: LogStates::default() };
         let call = GroupCall::Call { group: group(), member: member(index), progress, wait: Duration::ZERO };
-        match self.step(|groups, step| groups.decide(step, call)) {
+        match self.in_batch(|groups, batch| groups.decide(batch, call)) {
             Ok(GroupReply::Member(state)) => *state,
             other => panic!("{other:?}"),
         }
@@ -125,7 +126,7 @@ impl Host {
 
     fn set_image(&mut self, image: Arc<MetadataImage>) {
         self.image = Arc::clone(&image);
-        self.step(|groups, step| groups.refresh(image, step));
+        self.in_batch(|groups, batch| groups.refresh(image, batch));
     }
 
     /// The committed offsets, by partition.
@@ -143,18 +144,18 @@ impl Host {
         next.note_producers(epochs.into_iter().map(|(id, epoch)| ProducerEpoch { id, epoch }).collect());
 
         let mut is_stable = is_cleaned;
-        for (place, batch) in self.log.iter().enumerate() {
-            let mut own = self.log[place..].iter().filter(|it| it.header.producer_id == batch.header.producer_id);
+        for (place, stored) in self.log.iter().enumerate() {
+            let mut own = self.log[place..].iter().filter(|it| it.header.producer_id == stored.header.producer_id);
             let outcome = own.find_map(StoredBatch::outcome);
-            is_stable &= !batch.header.is_transactional() || outcome.is_some();
-            if !(is_stable && (batch.header.is_control() || outcome == Some(Outcome::Abort))) {
-                batches::replay(&mut next, batch, is_stable).unwrap();
+            is_stable &= !stored.header.is_transactional() || outcome.is_some();
+            if !(is_stable && (stored.header.is_control() || outcome == Some(Outcome::Abort))) {
+                batches::replay(&mut next, stored, is_stable).unwrap();
             }
         }
 
         let before = std::mem::replace(&mut self.coordinator, next);
         let image = Arc::clone(&self.image);
-        self.step(|groups, step| groups.begin(image, step));
+        self.in_batch(|groups, batch| groups.begin(image, batch));
         assert_eq!(self.coordinator.groups, before.groups);
         assert_eq!(self.coordinator.memory, before.memory);
         assert_eq!(self.coordinator.producers.open, before.producers.open);
@@ -177,7 +178,7 @@ proptest! {
                 7 => _ = host.call(plain(commit(number % 2, None, next))),
                 8 => _ = host.call(GroupCall::Delete { group: group() }),
                 9 => _ = host.join(0),
-                10 | 11 => _ = host.step(|groups, step| groups.leave(step, &group(), &member(0))),
+                10 | 11 => _ = host.in_batch(|groups, batch| groups.leave(batch, &group(), &member(0))),
                 _ => host.replay(number > 0),
             }
         }

@@ -75,7 +75,7 @@ fn the_next_owner_waits() {
         let state = host.join(0);
         host.call(write(A, 0, Some(&state), commit(0, Some(0), 5)));
         if index > 0 {
-            host.step(|groups, step| groups.leave(step, &group(), &member(0)));
+            host.in_batch(|groups, batch| groups.leave(batch, &group(), &member(0)));
         }
 
         let waiting = host.join(index);
@@ -122,7 +122,7 @@ fn copies_change_nothing() {
     let mut host = Host::new();
     let steps = [write(A, 0, None, commit(0, None, 5)), write(A, 3, None, commit(0, None, 7))];
     for _ in 0..2 {
-        assert_eq!(steps.clone().map(|step| host.call(step)), ["ok"; 2]);
+        assert_eq!(steps.clone().map(|call| host.call(call)), ["ok"; 2]);
         host.replay(true);
     }
     assert_eq!(Vec::from_iter(host.log.iter().filter_map(|it| Some(it.header.producer()?.sequence))), [0, 1]);
@@ -145,16 +145,16 @@ fn copies_change_nothing() {
 #[test]
 fn an_orphan_is_found_by_its_offset() {
     let mut host = Host::new();
-    host.step(|groups, step| {
-        groups.decide(step, write(A, 0, None, commit(0, None, 5))).unwrap();
-        groups.end_transaction(step, marker(A, Abort));
-        groups.decide(step, write(NEXT_A, 0, None, commit(0, None, 5))).unwrap();
+    host.in_batch(|groups, batch| {
+        groups.decide(batch, write(A, 0, None, commit(0, None, 5))).unwrap();
+        groups.end_transaction(batch, marker(A, Abort));
+        groups.decide(batch, write(NEXT_A, 0, None, commit(0, None, 5))).unwrap();
     });
 
     let end = host.log_end();
     for (first, is_ended) in [(end, false), (end.saturating_sub(1), true)] {
         let abort = Marker { first_offset: Some(first), ..marker(NEXT_A, Abort) };
-        assert_eq!(host.step(|groups, step| groups.end_transaction(step, abort)), is_ended);
+        assert_eq!(host.in_batch(|groups, batch| groups.end_transaction(batch, abort)), is_ended);
     }
 }
 
@@ -163,20 +163,20 @@ fn an_orphan_is_found_by_its_offset() {
 fn nothing_is_deleted_meanwhile() {
     let other = GroupSubscription { topics: [TopicName::new("other").unwrap()].into(), ..subscription(0) };
     let join =
-        |host: &mut Host| host.step(|it, step| it.join(step, (&group(), &member(0)), None, &other, &[])).unwrap();
+        |host: &mut Host| host.in_batch(|it, batch| it.join(batch, (&group(), &member(0)), None, &other, &[])).unwrap();
     for was_dropped in [false, true] {
         let mut host = Host::new();
         host.call(plain(commit(1, None, 3)));
         if was_dropped {
             join(&mut host);
-            host.step(|groups, step| groups.leave(step, &group(), &member(0)));
+            host.in_batch(|groups, batch| groups.leave(batch, &group(), &member(0)));
         }
 
         host.call(write(A, 0, None, commit(0, None, 5)));
         assert_eq!(host.call(GroupCall::Delete { group: group() }), "transaction-conflict");
         assert_eq!(host.call(GroupCall::DeleteOffsets { group: group(), topic: orders() }), "transaction-conflict");
         host.wall = host.wall.after(Duration::from_hours(200));
-        host.step(GroupCoordinator::expire_groups);
+        host.in_batch(GroupCoordinator::expire_groups);
         join(&mut host);
 
         host.end(A, Commit);
@@ -201,10 +201,10 @@ fn a_deleted_topic_takes_its_pending_offsets() {
 #[test]
 fn a_pending_offset_does_not_take_the_room_of_the_committed_one() {
     let large = || OffsetCommit { metadata: "m".repeat(20 << 20), ..commit(0, None, 5) };
-    Host::new().step(|groups, step| {
-        assert!(groups.decide(step, plain(large())).is_ok());
-        assert!(groups.decide(step, write(A, 0, None, large())).is_err());
-        step.records.clear();
+    Host::new().in_batch(|groups, batch| {
+        assert!(groups.decide(batch, plain(large())).is_ok());
+        assert!(groups.decide(batch, write(A, 0, None, large())).is_err());
+        batch.records.clear();
     });
 }
 
@@ -212,11 +212,11 @@ fn a_pending_offset_does_not_take_the_room_of_the_committed_one() {
 #[test]
 fn pending_offsets_need_room() {
     let large = |partition| OffsetCommit { metadata: "m".repeat(20 << 20), ..commit(partition, None, 5) };
-    Host::new().step(|groups, step| {
-        assert!(groups.decide(step, write(A, 0, None, large(0))).is_ok());
-        assert!(groups.decide(step, write(B, 0, None, large(1))).is_err());
-        groups.end_transaction(step, marker(A, Abort));
-        assert!(groups.decide(step, write(B, 0, None, large(1))).is_ok());
-        step.records.clear();
+    Host::new().in_batch(|groups, batch| {
+        assert!(groups.decide(batch, write(A, 0, None, large(0))).is_ok());
+        assert!(groups.decide(batch, write(B, 0, None, large(1))).is_err());
+        groups.end_transaction(batch, marker(A, Abort));
+        assert!(groups.decide(batch, write(B, 0, None, large(1))).is_ok());
+        batch.records.clear();
     });
 }

@@ -1,7 +1,7 @@
 //! Tables for each kind of election, and for the life of a node.
 
 use tidegate_model::metadata::command::{InSyncChange, LogReport, PartitionId, RequestedElection};
-use tidegate_model::metadata::evidence::{Doubt, LogTip};
+use tidegate_model::metadata::election::{LogEnd, LossRisk};
 use tidegate_model::metadata::version::Versions;
 use tidegate_types::PartitionIndex;
 
@@ -32,8 +32,8 @@ pub(super) struct Cluster {
 pub(super) const FIRST: PartitionId = (TopicId::new(Uuid::from_u128(1)), PartitionIndex::new(0));
 
 /// The end of a log with this number of records.
-pub(super) const fn tip(end: u64) -> LogTip {
-    LogTip { epoch: None, end }
+pub(super) const fn log_end(end: u64) -> LogEnd {
+    LogEnd { epoch: None, end }
 }
 
 impl Cluster {
@@ -121,7 +121,7 @@ impl Cluster {
                 partition_epoch: self.partition().partition_epoch,
                 leaving,
                 joining,
-                floor: Some(tip(0)),
+                epoch_start: Some(log_end(0)),
             }],
         }
     }
@@ -150,13 +150,14 @@ impl Cluster {
         Command::Resign { partitions: vec![(FIRST, self.partition().leader_epoch)] }
     }
 
-    pub(super) fn reporting(&self, id: u64, tip: LogTip) -> Command {
-        let logs = vec![LogReport { partition: FIRST, leader_epoch: self.partition().leader_epoch, tip: Some(tip) }];
+    pub(super) fn reporting(&self, id: u64, log_end: LogEnd) -> Command {
+        let logs =
+            vec![LogReport { partition: FIRST, leader_epoch: self.partition().leader_epoch, log_end: Some(log_end) }];
         Command::ReportLogs { node_id: node(id), since: self.node(id).since, logs }
     }
 
-    pub(super) fn report(&mut self, id: u64, tip: LogTip) -> &mut Self {
-        self.must(&self.reporting(id, tip))
+    pub(super) fn report(&mut self, id: u64, log_end: LogEnd) -> &mut Self {
+        self.must(&self.reporting(id, log_end))
     }
 
     fn confirm(&mut self) -> &mut Self {
@@ -336,7 +337,7 @@ fn unclean_elections() {
         &[
             (only_lagging, "- [] [12]"),
             (|c| c.set("unclean.leader.election.enable", "true"), "- [] [12]"),
-            (|c| c.report(3, tip(5)), "3 [3] [] unclean"),
+            (|c| c.report(3, log_end(5)), "3 [3] [] unclean"),
         ],
     );
     table(&[1, 2, 3], &[(only_lagging, "- [] [12]"), (|c| c.elect(RequestedElection::Unclean), "3 [3] [] unclean")]);
@@ -347,23 +348,23 @@ fn unclean_elections() {
 /// only replica and has kept its disk.
 #[test]
 fn restarts_and_lost_records() {
-    for (durability, start, doubt) in [
-        ("fsync", Start::AfterKill, Doubt::Restarted),
-        ("fsync", Start::AfterPowerCut, Doubt::Restarted),
-        ("fsync", Start::Emptied, Doubt::Lost),
-        ("replicated", Start::AfterKill, Doubt::Restarted),
-        ("replicated", Start::AfterCleanReboot, Doubt::Restarted),
-        ("replicated", Start::AfterPowerCut, Doubt::Unsure),
+    for (durability, start, risk) in [
+        ("fsync", Start::AfterKill, LossRisk::Restarted),
+        ("fsync", Start::AfterPowerCut, LossRisk::Restarted),
+        ("fsync", Start::Emptied, LossRisk::Lost),
+        ("replicated", Start::AfterKill, LossRisk::Restarted),
+        ("replicated", Start::AfterCleanReboot, LossRisk::Restarted),
+        ("replicated", Start::AfterPowerCut, LossRisk::MaybeLost),
     ] {
         let mut cluster = Cluster::with(&[1, 2]);
         cluster.set("durability", durability).fence(1).fence(2).restart(1, start);
         assert_eq!(cluster.shows(), "- [] [12]", "{durability} {start:?}");
-        assert_eq!(cluster.partition().evidence.doubts[&node(1)], doubt, "{durability} {start:?}");
+        assert_eq!(cluster.partition().election.loss_risks[&node(1)], risk, "{durability} {start:?}");
     }
     let mut cluster = Cluster::with(&[1, 2]);
     cluster.fence(1).fence(2);
     assert_eq!(cluster.must(&cluster.unfencing(1, &[FIRST])).shows(), "- [] [12]");
-    assert_eq!(cluster.partition().evidence.doubts[&node(1)], Doubt::Lost);
+    assert_eq!(cluster.partition().election.loss_risks[&node(1)], LossRisk::Lost);
     table(
         &[1],
         &[(|c| c.restart(1, Start::AfterKill), "1 [1] [] offline"), (|c| c.restart(1, Start::Emptied), "- [] [1]")],
@@ -436,7 +437,7 @@ fn a_leader_resigns() {
             (resign, "2 [23] [1] offline"),
             (resign, "3 [3] [12] offline"),
             (resign, "- [] [123]"),
-            (|c| c.report(1, tip(8)).report(2, tip(9)).report(3, tip(10)), "3 [3] [] unclean"),
+            (|c| c.report(1, log_end(8)).report(2, log_end(9)).report(3, log_end(10)), "3 [3] [] unclean"),
         ],
     );
     assert_eq!(cluster.partition().leader_epoch.get(), 3);
@@ -461,7 +462,7 @@ fn replicas_that_all_lost_unsynced_records_have_a_leader() {
     }
     for (id, end) in [(1, 8), (2, 10), (3, 9)] {
         cluster.must(&cluster.unfencing(id, &[FIRST]));
-        cluster.report(id, tip(end));
+        cluster.report(id, log_end(end));
     }
     assert_eq!(cluster.shows(), "2 [2] [] unclean");
 }

@@ -2,7 +2,7 @@
 
 mod configs;
 mod controller;
-mod evidence;
+mod log_reports;
 mod model;
 mod owners;
 mod placement;
@@ -12,7 +12,7 @@ use proptest::prelude::*;
 use tidegate_model::metadata::history::HistoryChange;
 use tidegate_model::metadata::image::{BoundEpochs, KafkaAddress, NodeProcess, NodeState};
 use tidegate_types::producer_id::{CHECK_BITS, FIRST_ASSIGNED_EPOCH};
-use tidegate_types::{ProducerStamp, Timestamp};
+use tidegate_types::{ProducerSequence, Timestamp};
 use uuid::Uuid;
 
 use super::*;
@@ -111,7 +111,7 @@ fn a_topic_is_made_as_told() {
         partition_epoch: 0,
         eligible: Vec::new(),
         moving: None,
-        evidence: Default::default(),
+        election: Default::default(),
         replicas: vec![node(2), node(1)],
         in_sync: vec![node(2), node(1)],
         leader: Some(node(2)),
@@ -276,7 +276,7 @@ fn bindings_fence_by_what_stands_in_batches() {
         |number: i64, epoch| Command::BindProducer { name: "a".to_owned(), producer_id: number << CHECK_BITS, epoch };
     let named = state.image().secret.unwrap().id_of_name("a");
     let fence = |state: &MetadataState, id, epoch| {
-        state.image().producers.bound_epochs().fence(ProducerStamp { id, epoch, sequence: 0 })
+        state.image().producers.bound_epochs().fence(ProducerSequence { id, epoch, sequence: 0 })
     };
     assert_eq!(fence(&state, named, 7), None);
     for epoch in [FIRST_ASSIGNED_EPOCH, FIRST_ASSIGNED_EPOCH + 1] {

@@ -1,10 +1,10 @@
 //! Random histories of a partition on six nodes, against a model of the records that each replica has.
 
 use tidegate_model::metadata::command::RequestedElection;
-use tidegate_model::metadata::evidence::Doubt;
+use tidegate_model::metadata::election::LossRisk;
 use tidegate_types::test_volume;
 
-use super::controller::{Cluster, FIRST, Start, nodes, tip};
+use super::controller::{Cluster, FIRST, Start, log_end, nodes};
 use super::*;
 use crate::metadata::election::ElectionKind;
 
@@ -70,7 +70,7 @@ impl World {
         Some(match event {
             Event::Write => {
                 if partition.leader.is_some()
-                    && !partition.evidence.is_unconfirmed
+                    && !partition.election.is_unconfirmed
                     && partition.in_sync.len() >= partition.in_sync_min(&cluster.state.image.topics["t"].config)
                 {
                     self.acknowledged += 1;
@@ -96,7 +96,7 @@ impl World {
             }
             Event::Confirm => cluster.in_sync_change(&[], &[]),
             Event::Report(_) if partition.leader.is_some() => return None,
-            Event::Report(id) => cluster.reporting(*id, tip(self.has.get(&node(*id)).copied().unwrap_or(0))),
+            Event::Report(id) => cluster.reporting(*id, log_end(self.has.get(&node(*id)).copied().unwrap_or(0))),
             Event::Elect(kind) => Command::ElectLeaders { kind: *kind, partitions: None },
             Event::Reassign(target) => Command::Reassign { moves: vec![(FIRST, nodes(target))], throttle: None },
             Event::Cancel => Command::CancelReassignment { id: partition.moving.as_ref()?.reassignment },
@@ -119,9 +119,9 @@ impl World {
             self.acknowledged = now.leader.as_ref().map_or(0, has).min(self.acknowledged);
         }
         let complete: Vec<_> = now.in_sync.iter().chain(&now.eligible).collect();
-        let doubt = |node: &NodeId| now.evidence.doubts.get(node).copied();
+        let risk = |node: &NodeId| now.election.loss_risks.get(node).copied();
         prop_assert!(
-            complete.iter().all(|node| doubt(node) == Some(Doubt::Lost) || has(node) >= self.acknowledged),
+            complete.iter().all(|node| risk(node) == Some(LossRisk::Lost) || has(node) >= self.acknowledged),
             "a replica without all records can be elected"
         );
         prop_assert!(
@@ -130,11 +130,11 @@ impl World {
         );
         prop_assert_eq!(BTreeSet::from_iter(&now.replicas).len(), now.replicas.len());
         prop_assert!(now.in_sync.iter().all(|node| image.nodes[node].state != NodeState::Fenced));
-        prop_assert!(now.eligible.is_empty() || now.evidence.is_unconfirmed || now.leader.is_none());
+        prop_assert!(now.eligible.is_empty() || now.election.is_unconfirmed || now.leader.is_none());
         match now.leader {
             Some(leader) => prop_assert!(now.in_sync.contains(&leader)),
             None => {
-                let could_lead = |node: &NodeId| doubt(node).is_none() && image.online_since(*node).is_some();
+                let could_lead = |node: &NodeId| risk(node).is_none() && image.online_since(*node).is_some();
                 prop_assert!(!complete.iter().any(|node| could_lead(node)), "a replica could lead")
             }
         }

@@ -18,7 +18,7 @@ fn bind(state: &mut MetadataState, prefix: &str, number: i64) -> bool {
 
 /// A user leaves names for others. A name that is bound begins its next epoch, whatever the limit is.
 #[test]
-fn a_user_gets_a_share_of_the_names() {
+fn names_have_a_per_user_limit() {
     for (prefix, expected) in [("User:CN=a b ", 7_500), ("", 10_000)] {
         let mut state = cluster();
         assert_eq!((1..=10_001).filter(|number| bind(&mut state, prefix, *number)).count(), expected, "{prefix}");

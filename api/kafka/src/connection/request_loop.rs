@@ -1,0 +1,489 @@
+//! The requests of one connection. They take effect and are answered in their order.
+//!
+//! A produce is queued at its partitions, and the next request is read during the sync. Any other request waits for
+//! the produces before it, and runs alone.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, OptionFuture, maybe_done};
+use futures_util::stream::FuturesOrdered;
+use futures_util::{FutureExt as _, StreamExt as _};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::{
+    ApiKey, ProduceRequest, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
+};
+use tidegate_cluster::{Error, Gateway, LimitKind, Permits};
+use tidegate_listener::accept::ConnectionGuard;
+use tidegate_listener::stream::Stream;
+use tidegate_model::security::{AccessError, Direction, InFlight, RequestKind};
+use tidegate_types::acl::scoped::{Protocol, ScopeRule};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::closed::Closed;
+use super::frames::{Frame, Frames, MEMORY_TIMEOUT};
+use super::meters::Meters;
+use super::sender::{ResponseHeader, Sender};
+use crate::config::KafkaConfig;
+use crate::context::{Connection, Context};
+use crate::errors::message;
+use crate::records::{self, FetchState};
+use crate::sasl::Login;
+use crate::versions;
+use crate::wire::{Body, Request, WireError};
+
+/// The time from the accept to the end of the login.
+pub(super) const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
+/// Java's clients close an idle connection themselves after nine minutes.
+const IDLE_TIMEOUT: Duration = Duration::from_mins(10);
+/// The produces of one connection that wait for their acknowledgements.
+const PIPELINED_MAX: usize = 64;
+/// A request up to this size, such as a heartbeat, does not queue behind a large one while there is room for it.
+const SMALL_REQUEST_BYTES: usize = 16 << 10;
+/// A response up to this size needs no permit.
+const SMALL_RESPONSE_BYTES: usize = 64 << 10;
+
+struct Response {
+    header: ResponseHeader,
+    /// A produce with `acks=0` has none.
+    body: Option<Result<Body, WireError>>,
+    /// A request before the login has none.
+    admitted: Option<Admitted>,
+}
+
+impl Response {
+    fn to(request: &Request, body: Result<Body, WireError>) -> Self {
+        Self { header: header_for(request), body: Some(body), admitted: None }
+    }
+}
+
+/// What a request holds until its response is sent.
+struct Admitted {
+    memory: Arc<Permits>,
+    _in_flight: InFlight,
+    /// How long the client should wait before its next request.
+    pause: Duration,
+}
+
+pub(super) struct RequestLoop<'c> {
+    config: &'c KafkaConfig,
+    meters: &'c Meters,
+    connection: &'c Arc<Connection>,
+    stream: Stream,
+    frames: Frames<'c>,
+    sender: Sender,
+    login: Login<'c>,
+    fetches: FetchState,
+    produces: FuturesOrdered<BoxFuture<'c, Response>>,
+}
+
+impl<'c> RequestLoop<'c> {
+    pub(super) fn new(
+        config: &'c KafkaConfig,
+        meters: &'c Meters,
+        connection: &'c Arc<Connection>,
+        stream: Stream,
+    ) -> Self {
+        Self {
+            config,
+            meters,
+            connection,
+            stream,
+            frames: Frames::new(config),
+            sender: Sender::new(),
+            login: Login::new(config, &connection.client),
+            fetches: FetchState::default(),
+            produces: FuturesOrdered::new(),
+        }
+    }
+
+    pub(super) async fn run(&mut self, mut guard: ConnectionGuard) -> Result<(), Closed> {
+        let mut shutdown = pin!(guard.shutdown());
+        let is_known = self.login.caller().is_some() || self.connection.client.subject.is_some();
+        let mut idle =
+            pin!(sleep_until(self.connection.accepted_at + if is_known { IDLE_TIMEOUT } else { LOGIN_TIMEOUT }));
+
+        let end = loop {
+            let may_read = self.produces.len() < PIPELINED_MAX;
+            tokio::select! {
+                biased;
+                Some(response) = self.produces.next() => self.respond(response).await?,
+                _ = &mut shutdown => break Closed::Quietly,
+                () = &mut idle => break Closed::Quietly,
+                frame = self.frames.next(&mut self.stream, self.login.caller()), if may_read => match frame {
+                    Ok(frame) => self.take(frame).await?,
+                    Err(closed) => break closed,
+                },
+            }
+            if self.login.caller().is_some() {
+                idle.as_mut().reset(Instant::now() + IDLE_TIMEOUT);
+            }
+        };
+
+        // The client may have closed only its own direction.
+        let _ = self.finish_produces().await;
+        Err(end)
+    }
+
+    async fn take(&mut self, frame: Frame) -> Result<(), Closed> {
+        let begun_at = Instant::now();
+        let request = match Request::of(&frame.bytes) {
+            Err(WireError::NewerClient { correlation_id }) => {
+                self.finish_produces().await?;
+                let header = ResponseHeader { correlation_id, has_tags: false };
+                let body = Some(Body::of(&versions::for_newer_client(), 0));
+                return self.respond(Response { header, body, admitted: None }).await;
+            }
+            request => request?,
+        };
+        self.config.gateway.check_lease().await?;
+        if request.key == ApiKey::Produce {
+            return self.produce(&request, frame, begun_at).await;
+        }
+
+        self.finish_produces().await?;
+        let length = frame.bytes.len();
+        let limit = self.config.limits.body_bytes;
+        if length > limit {
+            return Err(Closed::Because(format!("a {:?} has {length} bytes, and the limit is {limit}", request.key)));
+        }
+
+        let version = request.version;
+        let response = match request.key {
+            ApiKey::ApiVersions => Response::to(&request, Body::of(&versions::api_versions(), version)),
+            ApiKey::SaslHandshake => {
+                let mechanism = request.decode::<SaslHandshakeRequest>()?.mechanism;
+                Response::to(&request, Body::of(&self.login.handshake(&mechanism), version))
+            }
+            ApiKey::SaslAuthenticate => {
+                Response::to(&request, Body::of(&Box::pin(self.log_in(&request)).await?, version))
+            }
+            _ => self.handle(&request, frame).await?,
+        };
+        self.meters.record(request.key, begun_at);
+        self.respond(response).await
+    }
+
+    async fn log_in(&mut self, request: &Request) -> Result<SaslAuthenticateResponse, Closed> {
+        let error = match self.login.step(&request.decode::<SaslAuthenticateRequest>()?.auth_bytes).await {
+            Ok(response) => return Ok(response),
+            // Clients give up after a refusal, but connect again after a close.
+            Err(error) if error.code().is_retryable() => return Err(error.into()),
+            Err(error) => error,
+        };
+        if self.config.requires_credentials {
+            self.context(request).audit_refusal("SaslAuthenticate", &error);
+        }
+
+        let refusal = SaslAuthenticateResponse::default()
+            .with_error_code(ResponseError::SaslAuthenticationFailed.code())
+            .with_error_message(message(&error));
+        self.respond(Response::to(request, Body::of(&refusal, request.version))).await?;
+        Err(error.into())
+    }
+
+    async fn produce(&mut self, request: &Request, frame: Frame, begun_at: Instant) -> Result<(), Closed> {
+        let (context, admitted) = self.admit(request, frame).await?;
+        let produce: ProduceRequest = request.decode()?;
+        let is_answered = produce.acks != 0;
+        let acknowledged = self.while_responding(records::produce(&context, produce, &admitted.memory)).await?;
+        audit_missing_permission(&context, request);
+
+        let header = header_for(request);
+        let version = request.version;
+        let meters = self.meters;
+        self.produces.push_back(Box::pin(async move {
+            let response = acknowledged.await.with_throttle_time_ms(millis(admitted.pause));
+            meters.record(ApiKey::Produce, begun_at);
+            // The memory of the request stands for the response, which has an entry for each of its partitions.
+            Response { header, body: is_answered.then(|| Body::of(&response, version)), admitted: Some(admitted) }
+        }));
+        Ok(())
+    }
+
+    async fn handle(&mut self, request: &Request, frame: Frame) -> Result<Response, Closed> {
+        let (context, mut admitted) = self.admit(request, frame).await?;
+        let mut body = self.run_handler(&context, request).await?;
+        if Sender::memory_for(&body) > SMALL_RESPONSE_BYTES {
+            let mut memory = Permits::within(&admitted.memory);
+            body = Box::pin(self.count_response(&context, request, body, &mut memory)).await?;
+            admitted.memory = Arc::new(memory);
+        }
+        audit_missing_permission(&context, request);
+
+        let caller = &context.gateway;
+        // Both may have ended during a wait.
+        caller.check_lease().await?;
+        caller.check_credential()?;
+
+        let pause = caller.charge(Direction::Out, body.len());
+        if request.key == ApiKey::Fetch && !pause.is_zero() {
+            body.set_first_field(millis(pause));
+        }
+        Ok(Response { admitted: Some(admitted), ..Response::to(request, Ok(body)) })
+    }
+
+    async fn run_handler(&mut self, context: &Context, request: &Request) -> Result<Body, Closed> {
+        let _permit = if copies_coordinator_state(request.key) {
+            Some(context.gateway.description_permit().await?)
+        } else {
+            None
+        };
+        let handled = if request.key == ApiKey::Fetch {
+            records::fetch(context, &mut self.fetches, request.decode()?).map(Ok).boxed()
+        } else {
+            (self.config.dispatch)(context, request)?
+        };
+
+        let may_wait_long =
+            matches!(request.key, ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::JoinGroup | ApiKey::SyncGroup);
+        tokio::select! {
+            biased;
+            body = handled => Ok(body?),
+            closed = self.frames.until_closed(&mut self.stream), if may_wait_long => Err(closed),
+        }
+    }
+
+    /// Counts a large response. None waits while it takes memory, because that memory would not be counted.
+    async fn count_response(
+        &mut self,
+        context: &Context,
+        request: &Request,
+        body: Body,
+        memory: &mut Permits,
+    ) -> Result<Body, Closed> {
+        let limit = context.gateway.limit(LimitKind::KafkaResponses);
+        let bytes = Sender::memory_for(&body);
+        if memory.wait(limit, bytes, Instant::now()).await.is_ok() {
+            return Ok(body);
+        }
+
+        let is_fetch = request.key == ApiKey::Fetch;
+        if !is_fetch && !is_query(request.key) {
+            // The request has had its effect. Its response now counts where the next ones of its kind are admitted.
+            let kind = match request.key {
+                ApiKey::ShareFetch => LimitKind::Responses,
+                key if waits_for_members(key) => LimitKind::KafkaJoins,
+                _ => LimitKind::KafkaRequests,
+            };
+            memory.push(context.gateway.limit(kind).overdraw(bytes));
+            return Ok(body);
+        }
+
+        // The batches of a fetch are still in their files.
+        let kept = Some(body).filter(|_| is_fetch);
+        tokio::select! {
+            waited = memory.wait(limit, bytes, Instant::now() + MEMORY_TIMEOUT) => waited?,
+            closed = self.frames.until_closed(&mut self.stream) => return Err(closed),
+        }
+        let body = match kept {
+            Some(body) => body,
+            None => self.run_handler(context, request).await?,
+        };
+        memory.push(limit.overdraw(Sender::memory_for(&body).saturating_sub(bytes)));
+        Ok(body)
+    }
+
+    /// Checks the credential, and waits for the caller's quota and for the memory of the decoded request.
+    async fn admit(&mut self, request: &Request, frame: Frame) -> Result<(Context, Admitted), Closed> {
+        let checked = self.login.check().await;
+        let context = self.context(request);
+        if let Err(error) = checked {
+            context.audit_refusal(&format!("{:?}", request.key), &error);
+            return Err(match self.login.caller() {
+                Some(_) => error.into(),
+                None => Closed::because("it has not logged in; this node needs SASL or a client certificate"),
+            });
+        }
+
+        let caller = &context.gateway;
+        // An error here closes the connection, so a stated refusal is left to the handler, which has an error code.
+        let rule = || ScopeRule::of(Protocol::Kafka, &format!("{:?}", request.key)).and(Some(ScopeRule::WithinScope));
+        caller.require_scope_rule(rule)?;
+
+        // A large frame holds memory, so it must not wait without end.
+        let deadline = (frame.uncounted == 0).then(|| Instant::now() + MEMORY_TIMEOUT);
+        let in_flight = self.wait_for_quota(caller, request.key, deadline).await?;
+        let pause = caller.charge(Direction::In, frame.bytes.len() as u64);
+
+        let mut memory = frame.memory;
+        let limit = caller.limit(LimitKind::KafkaRequests);
+        let bytes = frame.uncounted + request.decoded_bytes;
+        let may_overtake = request.key != ApiKey::Produce && bytes <= SMALL_REQUEST_BYTES;
+        if waits_for_members(request.key) {
+            // The requests of the other members need the limits that this one has so far.
+            memory = vec![caller.limit(LimitKind::KafkaJoins).admit(frame.bytes.len() + request.decoded_bytes)?].into();
+        } else if may_overtake && let Ok(permit) = limit.admit(bytes) {
+            memory.push(permit);
+        } else {
+            self.while_responding(memory.wait(limit, bytes, Instant::now() + MEMORY_TIMEOUT)).await??;
+        }
+        Ok((context, Admitted { memory: Arc::new(memory), _in_flight: in_flight, pause }))
+    }
+
+    /// Not all clients obey `throttle_time_ms`, so the request itself waits.
+    async fn wait_for_quota(
+        &mut self,
+        caller: &Gateway,
+        key: ApiKey,
+        deadline: Option<Instant>,
+    ) -> Result<InFlight, Closed> {
+        let kind = if is_awaited_by_others(key) { RequestKind::Ending } else { RequestKind::Ordinary };
+        let holds = !waits_for_members(key);
+        if let Ok(admitted) = caller.admit(kind, holds) {
+            return Ok(admitted);
+        }
+
+        loop {
+            // An administrator may raise the quota.
+            let (_, permissions_changed) = caller.until_permissions_change();
+            let pause = match caller.admit(kind, holds) {
+                Err(Error::Access(AccessError::QuotaExceeded { retry_after, .. })) => retry_after,
+                admitted => return Ok(admitted?),
+            };
+            tokio::select! {
+                Some(response) = self.produces.next() => self.respond(response).await?,
+                () = sleep(pause) => {}
+                Some(()) = OptionFuture::from(deadline.map(sleep_until)) => {
+                    return Err(Closed::because("a large request has waited too long for its user's quota"));
+                }
+                () = permissions_changed => {}
+                () = caller.until_draining() => return Err(Closed::Quietly),
+            }
+            caller.check_lease().await?;
+        }
+    }
+
+    /// Before the login, the context has the node's gateway, and serves only the audit.
+    fn context(&self, request: &Request) -> Context {
+        Context {
+            gateway: self.login.caller().unwrap_or(&self.config.gateway).clone(),
+            version: request.version,
+            correlation_id: request.correlation_id,
+            client_id: request.client_id.clone(),
+            connection: Arc::clone(self.connection),
+        }
+    }
+
+    /// Earlier produces are answered during `work`, which may wait for their memory.
+    async fn while_responding<T>(&mut self, work: impl Future<Output = T>) -> Result<T, Closed> {
+        let mut work = pin!(maybe_done(work));
+        loop {
+            let response = tokio::select! {
+                biased;
+                () = &mut work => return Ok(work.take_output().expect("the work is done")),
+                Some(response) = self.produces.next() => response,
+            };
+
+            // The work may hold a core, so it must not stand still while a client is slow to read.
+            let mut responding = pin!(self.respond(response));
+            tokio::select! {
+                biased;
+                sent = &mut responding => sent?,
+                () = &mut work => responding.await?,
+            }
+        }
+    }
+
+    async fn finish_produces(&mut self) -> Result<(), Closed> {
+        while let Some(response) = self.produces.next().await {
+            self.respond(response).await?;
+        }
+        Ok(())
+    }
+
+    /// Sends a response, together with those of the produces that the same sync has acknowledged.
+    async fn respond(&mut self, first: Response) -> Result<(), Closed> {
+        let mut next = Some(first);
+        while let Some(Response { header, body, admitted: _until_sent }) = next {
+            if let Some(reason) = self.connection.closing.get() {
+                return Err(Closed::because(reason));
+            }
+            if let Some(body) = body {
+                let files = self.login.caller().unwrap_or(&self.config.gateway).limit(LimitKind::ResponseFiles);
+                self.sender.send(&mut self.stream, header, body?, files).await?;
+            }
+            next = self.produces.next().now_or_never().flatten();
+        }
+        self.sender.flush(&mut self.stream).await
+    }
+}
+
+/// Whether the response waits for the requests of a group's other members.
+fn waits_for_members(key: ApiKey) -> bool {
+    matches!(key, ApiKey::JoinGroup | ApiKey::SyncGroup)
+}
+
+/// Whether a transaction or a member of a group would run out of time while the request waits for a quota.
+fn is_awaited_by_others(key: ApiKey) -> bool {
+    use ApiKey::*;
+    matches!(
+        key,
+        FindCoordinator
+            | JoinGroup
+            | SyncGroup
+            | Heartbeat
+            | ConsumerGroupHeartbeat
+            | LeaveGroup
+            | OffsetFetch
+            | OffsetCommit
+            | TxnOffsetCommit
+            | EndTxn
+            | ShareGroupHeartbeat
+            | ShareAcknowledge
+    )
+}
+
+fn copies_coordinator_state(key: ApiKey) -> bool {
+    use ApiKey::*;
+    matches!(
+        key,
+        DescribeGroups
+            | ConsumerGroupDescribe
+            | ListGroups
+            | OffsetFetch
+            | ShareGroupDescribe
+            | DescribeShareGroupOffsets
+            | DescribeTransactions
+            | ListTransactions
+    )
+}
+
+/// Whether a request changes nothing, so that it can be handled twice.
+fn is_query(key: ApiKey) -> bool {
+    use ApiKey::*;
+    copies_coordinator_state(key)
+        || matches!(
+            key,
+            Metadata
+                | DescribeCluster
+                | DescribeTopicPartitions
+                | FindCoordinator
+                | DescribeProducers
+                | DescribeConfigs
+                | ListConfigResources
+                | DescribeAcls
+                | ListPartitionReassignments
+                | DescribeLogDirs
+                | DescribeClientQuotas
+                | DescribeUserScramCredentials
+                | ListOffsets
+                | OffsetForLeaderEpoch
+        )
+}
+
+fn header_for(request: &Request) -> ResponseHeader {
+    let has_tags = request.key.response_header_version(request.version) >= 1;
+    ResponseHeader { correlation_id: request.correlation_id, has_tags }
+}
+
+fn audit_missing_permission(context: &Context, request: &Request) {
+    if let Some(error) = context.gateway.take_refusal() {
+        context.audit_refusal(&format!("{:?}", request.key), &error);
+    }
+}
+
+fn millis(time: Duration) -> i32 {
+    i32::try_from(time.as_millis()).unwrap_or(i32::MAX)
+}

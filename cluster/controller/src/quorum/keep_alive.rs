@@ -1,0 +1,53 @@
+//! Pulses keep a leader in office while the disks delay its heartbeats or their answers. A member answers them from
+//! memory.
+
+use std::collections::BTreeSet;
+
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use openraft::{Raft, ServerState};
+use tidegate_cluster::peer::client::PeerClient;
+use tidegate_cluster::peer::message::Kind;
+use tokio::time::{Instant, MissedTickBehavior, interval};
+
+use super::network::Network;
+use super::raft::{TypeConfig, VoteRecord};
+use super::raft_config::RaftTimeouts;
+
+/// While this node leads, sends pulses to the members that have missed a heartbeat.
+pub(super) async fn send_keep_alives(raft: &Raft<TypeConfig>, network: &Network, timings: &RaftTimeouts) {
+    let contacts = &network.contacts;
+    let keep_alive = async |member: PeerClient, vote: VoteRecord| {
+        let id = member.to.node_id.get();
+        let sent_at = Instant::now();
+        if let Ok(true) = member.call_json(Kind::RaftKeepAlive, &vote, timings.election).await {
+            contacts.note_accepted(id, sent_at);
+        }
+        id
+    };
+
+    let mut ticks = interval(timings.heartbeat);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut calls = FuturesUnordered::new();
+    let mut called = BTreeSet::new();
+    loop {
+        tokio::select! {
+            Some(id) = calls.next() => {
+                called.remove(&id);
+            }
+            _ = ticks.tick() => {
+                let metrics = raft.server_metrics().borrow().clone();
+                if metrics.state != ServerState::Leader || contacts.is_muted() {
+                    continue;
+                }
+
+                let recent = contacts.accepting(timings.heartbeat * 3 / 2);
+                let members = metrics.membership_config.nodes();
+                let silent = members.filter(|(id, _)| **id != metrics.id && !recent.contains(id));
+                for (id, member) in silent.filter(|(id, _)| called.insert(**id)) {
+                    calls.push(keep_alive(network.client(*id, member), metrics.vote.into()));
+                }
+            }
+        }
+    }
+}

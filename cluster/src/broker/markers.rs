@@ -1,0 +1,131 @@
+//! Sends the markers of decided transactions to their partitions.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, join_all};
+use parking_lot::Mutex;
+use tidegate_machines::groups::{GroupCall, GroupCoordinator, GroupReply, OFFSETS_TOPIC};
+use tidegate_machines::queues::{QUEUES_TOPIC, QueueCoordinator, calls as queue_calls};
+use tidegate_machines::transactions::{Call, Fences, PendingMarkers};
+use tidegate_model::error::{AbortReason, Error};
+use tidegate_model::log_state::PartitionRef;
+use tidegate_model::marker::{Marker, MarkerReceipt};
+use tidegate_model::metadata::quorum::MetadataQuorum;
+use tidegate_types::Offset;
+use tokio::time::{Instant, timeout};
+
+use crate::coordinator::Coordinators;
+use crate::forward::{Leaders, Retry};
+
+/// How long the markers of an abort are sent.
+const ABORT_WAIT: Duration = Duration::from_secs(1);
+
+/// The way of markers to all partitions.
+#[derive(Debug, Clone)]
+pub(crate) struct MarkerSender {
+    leaders: Arc<Leaders>,
+    groups: Arc<Coordinators<GroupCoordinator>>,
+    queues: Arc<Coordinators<QueueCoordinator>>,
+    quorum: Arc<dyn MetadataQuorum>,
+    fences: Arc<Mutex<Fences>>,
+}
+
+impl MarkerSender {
+    pub(crate) fn new(
+        leaders: &Arc<Leaders>,
+        groups: &Arc<Coordinators<GroupCoordinator>>,
+        queues: &Arc<Coordinators<QueueCoordinator>>,
+        quorum: &Arc<dyn MetadataQuorum>,
+    ) -> Self {
+        Self {
+            leaders: Arc::clone(leaders),
+            groups: Arc::clone(groups),
+            queues: Arc::clone(queues),
+            quorum: Arc::clone(quorum),
+            fences: Arc::default(),
+        }
+    }
+
+    /// Notes each fence when it happens, so that it does not count from the next commit.
+    pub(crate) async fn watch_fences(self) {
+        let mut metadata = self.quorum.watch();
+        metadata.mark_changed();
+        while metadata.changed().await.is_ok() {
+            self.fences.lock().note(&metadata.borrow_and_update().image, Instant::now());
+        }
+    }
+
+    /// Whether a replaced replica may still answer readers of a partition, without its last marker.
+    fn has_stale_replica(&self, of: &PartitionRef) -> bool {
+        let mut fences = self.fences.lock();
+        let image = Arc::clone(&self.quorum.watch().borrow().image);
+        let now = Instant::now();
+        fences.note(&image, now);
+
+        let state = image.topic(of.topic.as_str()).and_then(|topic| topic.partition(of.partition));
+        state.is_some_and(|state| fences.may_serve(&state.replicas, now))
+    }
+
+    /// Carries out the effects of a coordinator.
+    pub(crate) fn into_runner(self) -> impl Fn(PendingMarkers) -> BoxFuture<'static, Call> {
+        move |ending| self.clone().carry_out(ending).boxed()
+    }
+
+    /// Makes one attempt. The receipt says whether the partition's readers get the records below `visible_at`.
+    pub(crate) async fn send(
+        &self,
+        of: &PartitionRef,
+        marker: Marker,
+        visible_at: Option<Offset>,
+    ) -> Result<MarkerReceipt, Error> {
+        // A coordinator is the only writer of its partition.
+        let has_ended = match of.topic.as_str() {
+            OFFSETS_TOPIC => {
+                let reply = self.groups.call_once(of, GroupCall::EndTransaction { marker }).await?;
+                matches!(reply, GroupReply::TransactionEnded(true))
+            }
+            QUEUES_TOPIC => {
+                let reply = self.queues.call_once(of, queue_calls::Call::EndTransaction { marker }).await?;
+                matches!(reply, queue_calls::Reply::TransactionEnded(true))
+            }
+            _ => return self.leaders.end_transaction(of, marker, visible_at).await,
+        };
+        Ok(MarkerReceipt { has_ended, is_visible: true })
+    }
+
+    /// Sends a marker until it is acknowledged, or its topic is deleted. Returns whether the records are visible.
+    ///
+    /// With old metadata, a commit can miss a new topic, or reach a replaced leader that has never seen the batches.
+    /// So a commit that ends nothing counts only with current metadata.
+    pub(crate) async fn deliver(&self, of: &PartitionRef, marker: Marker, visible_at: Option<Offset>) -> bool {
+        let mut retry = Retry::new();
+        let mut may_end_nothing = marker.may_be_lost();
+        loop {
+            match self.send(of, marker, visible_at).await {
+                Ok(receipt) if receipt.has_ended || may_end_nothing => return receipt.is_visible,
+                Err(Error::TopicNotFound(_)) if may_end_nothing => return true,
+                Ok(_) | Err(Error::TopicNotFound(_)) => may_end_nothing = self.quorum.barrier().await.is_ok(),
+                Err(error) => tracing::debug!(partition = %of.name(), %error, "a marker is sent again"),
+            }
+            retry.pause(&self.leaders).await;
+        }
+    }
+
+    async fn carry_out(self, PendingMarkers { id, reason, markers }: PendingMarkers) -> Call {
+        let deliveries = Vec::from_iter(markers.iter().map(|it| self.deliver(&it.of, it.marker, it.visible_at)));
+        let delivered = join_all(deliveries).map(|are_visible| !are_visible.contains(&false));
+
+        // One offline partition must not keep names and keys busy.
+        let may_give_up = markers.iter().all(|it| it.marker.may_be_lost());
+        let is_visible =
+            if may_give_up { timeout(ABORT_WAIT, delivered).await.unwrap_or(false) } else { delivered.await };
+
+        let outcome = reason.map_or("committed", AbortReason::as_str);
+        metrics::counter!("tidegate_transactions_total", "outcome" => outcome).increment(1);
+
+        let may_be_missed = reason.is_none() && markers.iter().any(|it| self.has_stale_replica(&it.of));
+        Call::Marked { id, is_visible: is_visible && !may_be_missed }
+    }
+}

@@ -1,0 +1,185 @@
+//! The records that a node has read for its queues.
+//!
+//! Workers get a few records at a time, and a log is read in whole batches. Without this cache, a batch of 1,000
+//! records would be read, checked and unpacked up to 1,000 times.
+
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::ops::{Bound, Range};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tidegate_model::log_state::PartitionRef;
+use tidegate_types::batch::{RecordPosition, Records};
+use tidegate_types::{BatchError, Codec, Offset, Record, StoredBatch, StoredBatches};
+
+use super::{LogHandle, LogVersion};
+
+/// The memory of all chunks of a node.
+const BYTES_MAX: usize = 64 << 20;
+
+/// The committed records at some offsets of a log.
+#[derive(Debug)]
+pub(crate) struct Chunk {
+    /// An offset in this range without a record is a marker, aborted, or compacted.
+    pub(crate) offsets: Range<Offset>,
+    batches: Vec<Records>,
+    places: Vec<Place>,
+    pub(crate) bytes: usize,
+}
+
+#[derive(Debug)]
+struct Place {
+    offset: Offset,
+    batch: usize,
+    position: RecordPosition,
+}
+
+impl Chunk {
+    /// Checks and unpacks the batches that a read of `offsets` has returned. The chunk ends before a damaged batch, and
+    /// when it has unpacked `max_bytes`.
+    ///
+    /// # Errors
+    /// The first batch is damaged.
+    pub(crate) fn decode(batches: &[u8], offsets: Range<Offset>, max_bytes: usize) -> Result<Self, BatchError> {
+        // The original counts as a request in flight for as long as it exists.
+        let batches = Bytes::copy_from_slice(batches);
+        let mut chunk = Self { offsets, batches: Vec::new(), places: Vec::new(), bytes: batches.len() };
+
+        let mut reached = chunk.offsets.start;
+        let mut decompressed = 0;
+        for batch in StoredBatches::new(batches) {
+            let has_progress = reached > chunk.offsets.start;
+            let added = if has_progress && decompressed >= max_bytes { None } else { Some(chunk.add(batch)) };
+            match added {
+                Some(Ok((end, bytes))) => {
+                    reached = reached.max(end);
+                    decompressed += bytes;
+                }
+                Some(Err(error)) if !has_progress => return Err(error),
+                Some(Err(_)) | None => {
+                    chunk.offsets.end = reached;
+                    break;
+                }
+            }
+        }
+
+        chunk.offsets.start = chunk.places.first().map_or(Offset::MAX, |first| first.offset).min(chunk.offsets.start);
+        chunk.bytes += decompressed + size_of_val(chunk.batches.as_slice()) + size_of_val(chunk.places.as_slice());
+        Ok(chunk)
+    }
+
+    /// Returns the offset after a batch, and the bytes that it has unpacked.
+    fn add(&mut self, batch: Result<StoredBatch, BatchError>) -> Result<(Offset, usize), BatchError> {
+        let batch = batch?;
+        let end = batch.header.last_offset().next();
+        batch.verify()?;
+        if batch.header.is_control() {
+            return Ok((end, 0));
+        }
+
+        let records = batch.records()?;
+        let mut rest = records.iter();
+        let places = std::iter::from_fn(|| {
+            let position = rest.position();
+            Some(rest.next()?.map(|record| Place { offset: record.offset, batch: self.batches.len(), position }))
+        });
+        self.places.extend(places.collect::<Result<Vec<_>, _>>()?);
+
+        let decompressed = if batch.header.codec() == Codec::None { 0 } else { records.decompressed_bytes() };
+        self.batches.push(records);
+        Ok((end, decompressed))
+    }
+
+    /// The records from an offset on.
+    pub(crate) fn records_from(&self, offset: Offset) -> impl Iterator<Item = Record<'_>> {
+        let first = self.places.partition_point(|place| place.offset < offset);
+        self.places[first..].iter().filter_map(|place| self.batches[place.batch].at(place.position))
+    }
+}
+
+/// The chunks of a node, and its logs of partitions that other nodes lead.
+#[derive(Debug, Default)]
+pub(crate) struct Chunks(Mutex<Kept>);
+
+#[derive(Debug, Default)]
+struct Kept {
+    /// By the offset after each chunk.
+    chunks: HashMap<LogVersion, BTreeMap<Offset, Arc<Chunk>>>,
+    /// The oldest first. A chunk that was read twice counts twice.
+    arrivals: VecDeque<Arrival>,
+    bytes: usize,
+    /// The number of the arrivals that the last sweep has left.
+    swept: usize,
+    logs: HashMap<PartitionRef, LogHandle>,
+}
+
+#[derive(Debug)]
+struct Arrival {
+    log: LogVersion,
+    end: Offset,
+    bytes: usize,
+}
+
+impl Chunks {
+    pub(crate) fn get(&self, log: LogVersion, offset: Offset) -> Option<Arc<Chunk>> {
+        let Self(kept) = self;
+        let kept = kept.lock();
+        let (_, chunk) = kept.chunks.get(&log)?.range((Bound::Excluded(offset), Bound::Unbounded)).next()?;
+        chunk.offsets.contains(&offset).then(|| Arc::clone(chunk))
+    }
+
+    pub(crate) fn insert(&self, log: LogVersion, chunk: &Arc<Chunk>) {
+        let Self(kept) = self;
+        let mut kept = kept.lock();
+        let arrival = Arrival { log, end: chunk.offsets.end, bytes: chunk.bytes + size_of::<Chunk>() };
+        kept.chunks.entry(log).or_default().insert(arrival.end, Arc::clone(chunk));
+        kept.bytes += arrival.bytes;
+        kept.arrivals.push_back(arrival);
+
+        while kept.bytes > BYTES_MAX {
+            kept.remove_oldest();
+        }
+    }
+
+    /// Drops a chunk that no worker needs soon. It counts until its turn to go.
+    pub(crate) fn forget(&self, log: LogVersion, end: Offset) {
+        let Self(kept) = self;
+        kept.lock().chunks.get_mut(&log).and_then(|chunks| chunks.remove(&end));
+    }
+
+    pub(crate) fn log(&self, of: &PartitionRef) -> Option<LogHandle> {
+        let Self(kept) = self;
+        kept.lock().logs.get(of).cloned()
+    }
+
+    pub(crate) fn keep_log(&self, of: &PartitionRef, log: &LogHandle) {
+        let Self(kept) = self;
+        kept.lock().logs.insert(of.clone(), log.clone());
+    }
+
+    /// Drops the logs, and the chunks that the last sweep has left.
+    pub(crate) fn sweep(&self) {
+        let Self(kept) = self;
+        let mut kept = kept.lock();
+        while kept.swept > 0 {
+            kept.remove_oldest();
+        }
+        kept.swept = kept.arrivals.len();
+        kept.logs.clear();
+    }
+}
+
+impl Kept {
+    fn remove_oldest(&mut self) {
+        self.swept = self.swept.saturating_sub(1);
+        let Some(Arrival { log, end, bytes }) = self.arrivals.pop_front() else { return };
+        self.bytes -= bytes;
+
+        let chunks = self.chunks.entry(log).or_default();
+        chunks.remove(&end);
+        if chunks.is_empty() {
+            self.chunks.remove(&log);
+        }
+    }
+}
